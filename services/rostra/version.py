@@ -2,7 +2,7 @@
 
 from typing import Final
 
-VERSION: Final = "0.2.0"
+VERSION: Final = "0.3.0"
 
 COMMAND_LEVEL: Final = 2
 """The newest level of commands in the replicated log that this version understands (docs/design/versions.md)."""

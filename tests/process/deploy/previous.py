@@ -26,7 +26,16 @@ class NoHistory(Exception):
 
 def last_version() -> str:
     """The released commit. Raises ``NoHistory`` if this repository does not have it."""
-    name = str(tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["released"])
+    return _commit("released")
+
+
+def first_version() -> str:
+    """The commit of the first release. Raises ``NoHistory`` if this repository does not have it."""
+    return _commit("first_released")
+
+
+def _commit(key: str) -> str:
+    name = str(tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"][key])
     if _git("cat-file", "-e", f"{name}^{{commit}}").returncode != 0:
         raise NoHistory(f"the released commit {name} is not in this repository")
     return name

@@ -19,7 +19,7 @@ from ..consensus.servers import Server, Servers, started
 from ..consensus.test_versions import nodes, propose, roll, state
 from ..harness.program import prepared_rostra
 from ..harness.waiting import eventually
-from .previous import NoHistory, last_version, program_of
+from .previous import NoHistory, first_version, program_of
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -44,7 +44,7 @@ def register_program(server: Server) -> grpc.StatusCode:
 
 def test_the_first_key_waits_for_the_last_old_server(tmp_path: Path) -> None:
     try:
-        old = program_of(last_version(), tmp_path / "old")
+        old = program_of(first_version(), tmp_path / "old")
     except NoHistory as reason:
         pytest.skip(str(reason))
     command = command_to_proto(KeyOperation(KeyVerb.SET, b"first", b"key"), b"1")
