@@ -2,17 +2,23 @@
 may say ``-flag=false``, names are never abbreviated, and a value may begin with a dash.
 
 argparse holds the table and converts the values. It reads single-dash words differently (``-status`` as ``-s tatus``, a value
-beginning with a dash as a flag), so the arguments are first brought into its one unambiguous form, ``-flag=value``. Unlike Consul,
-flags may also follow the arguments, but for a command whose arguments are a program to run; after ``--`` everything is an argument.
+beginning with a dash as a flag), so the arguments are first brought into its one unambiguous form, ``-flag=value``.
+
+Consul's flags end at the first argument, and a line that Consul accepts means the same here. In other lines, flags may also follow the
+arguments. After ``--`` everything is an argument.
 """
 
 from __future__ import annotations
 
 import argparse
+import re
 import sys
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Any, Final, NoReturn
 
+from rostra.cli.output import complain
 from rostra.errors import BadRequest
 from rostra.terminal import width
 
@@ -21,6 +27,14 @@ WIDTH = 80
 """Of help that goes to a file; on a terminal it is as wide as that."""
 _OWN: Final = "Command options"
 HTTP: Final = "HTTP API options"
+_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
+_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
+"""The spellings that Go's ``flag`` package takes."""
+_IGNORE_ARGUMENTS: Final = (
+    "acl auth-method", "acl binding-rule", "acl policy", "acl role", "acl token", "info", "keygen", "keyring", "maint", "members",
+    "monitor", "operator", "reload", "tls", "version",
+)  # fmt: skip
+"""The beginnings of the commands that take no arguments, and for which Consul ignores the rest of the line from the first one on."""
 
 
 class HelpAsked(Exception):
@@ -35,16 +49,27 @@ class Parser(argparse.ArgumentParser):
     """The flags of one command. ``arguments`` names what follows the flags, as the usage line shows it, and is empty for nothing.
 
     ``ends_at_arguments``: the first word that is no flag begins another program's command line, flags of its own included.
+    ``has_data``: the arguments are a name and its data. The data may look like a flag, and no message repeats it.
     """
 
     def __init__(
-        self, command: str, description: str, *, arguments: str = "", arguments_max: int = sys.maxsize, ends_at_arguments: bool = False
+        self,
+        command: str,
+        description: str,
+        *,
+        arguments: str = "",
+        arguments_max: int = sys.maxsize,
+        ends_at_arguments: bool = False,
+        has_data: bool = False,
     ) -> None:
         super().__init__(prog=f"rostra {command}", description=description, allow_abbrev=False, add_help=False, formatter_class=_formatter)
         self.usage_arguments = arguments
         self._arguments_max = arguments_max if arguments else 0
         self._ends_at_arguments = ends_at_arguments
-        self._switches: set[str] = set()
+        self._has_data = has_data
+        self._ignores_arguments = command.startswith(_IGNORE_ARGUMENTS)
+        self._switches: dict[str, bool] = {}
+        """For each switch, whether its value may be the next word."""
         self._flags: dict[str, list[argparse.Action]] = {}
         self._section = _OWN
 
@@ -52,9 +77,9 @@ class Parser(argparse.ArgumentParser):
         """Flags added from here on stand under this title in the help."""
         self._section = title
 
-    def switch(self, name: str, text: str, *, default: bool = False) -> None:
-        """A flag that is on or off."""
-        self._switches.add(name)
+    def switch(self, name: str, text: str, *, default: bool = False, takes_word: bool = False) -> None:
+        """A flag that is on or off. ``takes_word``: ``true`` or ``false`` may follow as a word, because Consul's flag has a value."""
+        self._switches[name] = takes_word
         self._add(name, text, type=_boolean, default=default, metavar="")
 
     def value(
@@ -64,7 +89,7 @@ class Parser(argparse.ArgumentParser):
         self._add(name, text, default=default, metavar=metavar, choices=choices)
 
     def number(self, name: str, text: str, *, default: int = 0) -> None:
-        self._add(name, text, type=int, default=default, metavar="number")
+        self._add(name, text, type=_whole, default=default, metavar="number")
 
     def unsigned(self, name: str, text: str) -> None:
         """A whole number of 64 bits without a sign; 0 if it is not given."""
@@ -98,30 +123,49 @@ class Parser(argparse.ArgumentParser):
     def _bring_into_form(self, arguments: Sequence[str]) -> tuple[list[str], list[str]]:
         flags: list[str] = []
         rest: list[str] = []
-        words = iter(arguments)
-        for word in words:
+        words = deque(arguments)
+        while words:
+            word = words.popleft()
             if word in HELP_FLAGS:
                 raise HelpAsked(self)
             if word == "--":
-                rest.extend(words)
-            elif word.startswith("-") and word != "-":
-                flags.append(self._one_flag(word, words))
-            else:
-                rest.append(word)
-                if self._ends_at_arguments:
-                    rest.extend(words)
+                break
+            if word.startswith("-") and word != "-":
+                flags.append(self._one_flag(word, words, may_be_data=self._has_data and bool(rest)))
+                continue
+            rest.append(word)
+            if self._ends_at_arguments or (len(rest) == 1 and self._flags_end_before(words)):
+                break
+        rest += words
+        if rest and self._ignores_arguments:
+            complain(f"Warning: {self.prog} takes no arguments, so the last {len(rest)} words of the line are ignored. Is a quote missing?")
+            rest = []
         return flags, rest
 
-    def _one_flag(self, word: str, words: Iterator[str]) -> str:
-        name, equals, value = word.removeprefix("--").removeprefix("-").partition("=")
-        if f"-{name}" not in self._option_string_actions:
-            raise self._refusal(f"flag provided but not defined: -{name}{did_you_mean(name, self._names(), prefix='-')}")
+    def _flags_end_before(self, words: Sequence[str]) -> bool:
+        """Whether Consul accepts these words behind the first argument, and so takes none of them as a flag."""
+        if any(word in HELP_FLAGS for word in words):
+            return False
+        if not self._has_data or len(words) != 1:
+            return self._ignores_arguments
+        if words[0].startswith("-") and (name := _split(words[0])[0]) in self._names():
+            complain(f"Warning: the last word looks like the flag -{name}, but is taken as data. Put flags before the arguments.")
+        return True
+
+    def _one_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> str:
+        name, equals, value = _split(word)
+        if name not in self._names():
+            shown = "" if may_be_data or not re.fullmatch(r"\w[\w.-]{0,63}", name) else f": -{name}"
+            hint = did_you_mean(name, self._names(), prefix="-") or ("" if shown else " (put -- before data that begins with a dash)")
+            raise self._refusal(f"flag provided but not defined{shown}{hint}")
         if equals:
             return f"-{name}={value}"
-        following = "true" if name in self._switches else next(words, None)
-        if following is None:
+        if name in self._switches:
+            has_word = self._switches[name] and words and words[0] in _TRUE + _FALSE
+            return f"-{name}={words.popleft() if has_word else 'true'}"
+        if not words:
             raise self._refusal(f"flag needs an argument: -{name}")
-        return f"-{name}={following}"
+        return f"-{name}={words.popleft()}"
 
     @property
     def actions(self) -> list[argparse.Action]:
@@ -180,20 +224,29 @@ def _described(action: argparse.Action) -> str:
     return f"  {name}\n{textwrap.fill(text, width(WIDTH), initial_indent='     ', subsequent_indent='     ')}"
 
 
+def _split(word: str) -> tuple[str, str, str]:
+    """The name of a flag, the equals sign if there is one, and the value."""
+    return word.removeprefix("--").removeprefix("-").partition("=")
+
+
 def _boolean(text: str) -> bool:
-    """The spellings that Go's ``flag`` package takes."""
-    if text in ("1", "t", "T", "true", "TRUE", "True"):
-        return True
-    if text in ("0", "f", "F", "false", "FALSE", "False"):
-        return False
-    raise argparse.ArgumentTypeError(f"invalid boolean value {text!r}")
+    if text not in _TRUE + _FALSE:
+        raise argparse.ArgumentTypeError(f"invalid boolean value {text!r}")
+    return text in _TRUE
+
+
+def _whole(text: str) -> int:
+    """Go also takes other bases: ``0x10`` is 16, and ``010`` is 8. It refuses ``080``, which is 80 here."""
+    for base in (0, 8, 10):
+        with suppress(ValueError):
+            return int(text, base)
+    raise argparse.ArgumentTypeError(f"invalid int value: {text!r}")
 
 
 def _unsigned(text: str) -> int:
-    """Go also takes other bases: ``0x10`` is 16."""
     try:
-        number = int(text, 0)
-    except ValueError:
+        number = _whole(text)
+    except argparse.ArgumentTypeError:
         number = -1
     if not 0 <= number < 2**64:
         raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0 to {2**64 - 1}")

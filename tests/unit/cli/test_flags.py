@@ -72,3 +72,38 @@ def test_help_lists_every_flag(parser: Parser, word: str) -> None:
     assert text.startswith("Usage: rostra frobnicate [options] [FILE...]\n\n  Does it.\n")
     for name in ("-wan\n", "-status=<value>\n", "-port=<number>\n", "-tag=<value>\n", "-meta=<value>\n"):
         assert f"  {name}     " in text
+
+
+@pytest.mark.parametrize(("word", "number"), [("80", 80), ("0x50", 80), ("010", 8), ("080", 80), ("-1", -1), ("0", 0)])
+def test_a_number_has_the_base_that_consul_gives_it(parser: Parser, word: str, number: int) -> None:
+    assert parser.parse(["-port", word]).port == number
+
+
+@pytest.mark.parametrize(
+    ("words", "is_on", "arguments"),
+    [
+        ("-passing true ./reload", True, ["./reload"]),
+        ("-passing false ./reload", False, ["./reload"]),
+        ("-passing ./reload", True, ["./reload"]),
+        ("-passing=true true", True, ["true"]),
+        ("-passing", True, []),
+    ],
+)
+def test_a_switch_that_has_a_value_in_consul_takes_the_next_word_only_if_that_is_one(words, is_on, arguments) -> None:
+    parser = Parser("follow", "Follows.", arguments="[PROGRAM]", ends_at_arguments=True)
+    parser.switch("passing", "Which.", takes_word=True)
+    options = parser.parse(words.split())
+    assert (options.passing, options.arguments) == (is_on, arguments)
+
+
+def test_words_that_consul_ignores_are_ignored_with_a_warning_that_does_not_repeat_them(capsys) -> None:
+    parser = Parser("maint", "Does it.")
+    parser.switch("enable", "On.")
+    parser.value("reason", "Why.")
+    options = parser.parse(["-reason", "new", "kernel", "-enable"])
+    assert (options.reason, options.enable, options.arguments) == ("new", False, [])
+    warning = capsys.readouterr().err
+    assert "the last 2 words of the line are ignored" in warning
+    assert "kernel" not in warning
+    with pytest.raises(BadRequest, match="too many arguments"):
+        Parser("leave", "Does it.").parse(["other-node"])

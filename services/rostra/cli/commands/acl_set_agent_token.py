@@ -42,6 +42,7 @@ def run(arguments: Sequence[str]) -> int:
             config_file_service_registration  for services of the configuration files
         """,
         arguments="TYPE TOKEN",
+        has_data=True,
     )
     add_server_flags(parser)
     options = parser.parse(arguments)
