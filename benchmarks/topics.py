@@ -25,8 +25,8 @@ TOPICS: Final = (
         ["http_reads.py"],
         ["http_reads.py -pairs 5 -seconds 1 -only ^dev|client.agent:.nodes|health"],
         {
-            "dev: nodes, default, 32": "list of nodes over HTTP",
-            "health of 500 instances, 50 changes/s, 32": "health of 500 instances over HTTP, 50 changes a second",
+            "dev: nodes, default, 32": "list of nodes: one repeated request, `-dev`, 32 connections",
+            "health of 500 instances, 50 changes/s, 32": "health of 500 changing instances: one repeated request, `-dev`, 32 connections",
         },
     ),
     Topic("tokens", "Access control", ["http_tokens.py"], ["http_tokens.py -pairs 2 -seconds 1"]),
@@ -47,14 +47,17 @@ TOPICS: Final = (
         "DNS",
         ["dns_throughput.py", "dns_freshness.py"],
         ["dns_throughput.py -pairs 3 -seconds 1", "dns_freshness.py -rounds 2 -changes 10"],
-        {"service A, 20 instances": "addresses of 20 instances over DNS"},
+        {"service A, 20 instances": "addresses of 20 instances over DNS: one repeated question, `-dev`, 100 in flight"},
     ),
     Topic(
         "writes",
         "Registrations",
         ["registrations.py"],
         ["registrations.py -rounds 2 -seconds 1"],
-        {"development agent, catalog, 32": "registrations with the catalog"},
+        {
+            "three servers, client, catalog, 32": "registrations: three servers on disk, through a client agent, 32 connections",
+            "three servers, client, catalog, 1": "the same with one connection",
+        },
     ),
     Topic(
         "log",
@@ -67,7 +70,7 @@ TOPICS: Final = (
         "Clusters: failover, detection in DNS, 10,000 nodes",
         ["clusters.py"],
         ["clusters.py -rounds 1 -rest 3"],
-        {"leader killed, longest gap at a client": "longest gap for a client when the leader is killed"},
+        {"leader killed, longest gap at a client": "gap in writes when the leader is killed: three servers, through a client agent"},
     ),
     Topic(
         "detection",
