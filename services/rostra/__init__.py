@@ -32,7 +32,7 @@ Shared by the roles:
 ``listening``       binds sockets
 ``client_tls``      TLS contexts for clients
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
-``text_files``      decodes text files
+``text_files``      decodes text files; ``base64_text`` decodes base64
 ``terminal``        the width of the terminal
 ``process_limits``       umask and limit of open files
 ``version``         the version, and the newest level of commands

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import ipaddress
 import logging
-import posixpath
 from collections.abc import AsyncGenerator, Mapping
 from typing import Final
 from urllib.parse import quote
@@ -27,7 +26,7 @@ from rostra.gateway.console.pages import Console
 from rostra.gateway.guard import Guard
 from rostra.gateway.read import Read
 from rostra.gateway.reads import Reads
-from rostra.gateway.request import Parameters, Request, decode_path
+from rostra.gateway.request import Parameters, Request, clean_path, decode_path
 from rostra.gateway.routes import Route, Table, allow
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.unserved import unserved_answer
@@ -207,18 +206,6 @@ def redirect(method: str, raw_path: bytes, query: bytes) -> Answer | None:
 def is_redirected(raw_path: bytes) -> bool:
     """Whether the path is not clean. Behind ``/v1/kv/`` everything is the name of a key, even ``//`` and ``..``."""
     return (b"//" in raw_path or b"/." in raw_path) and not raw_path.startswith(KEYS) and clean_path(raw_path) != raw_path
-
-
-def clean_path(raw_path: bytes) -> bytes:
-    """Removes empty, ``.`` and ``..`` segments. A slash at the end stays.
-
-    It looks at the path before it is decoded, because escaped characters belong to a name. Consul decodes first, and so has no URL for a
-    service called ``/lead`` or ``a//b``.
-    """
-    if b"//" not in raw_path and b"/." not in raw_path:
-        return raw_path
-    clean = posixpath.normpath(b"/" + raw_path.lstrip(b"/"))
-    return clean + b"/" if raw_path.endswith(b"/") and clean != b"/" else clean
 
 
 def _moved(method: str, path: str, query: bytes) -> Answer:

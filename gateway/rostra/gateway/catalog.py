@@ -16,7 +16,7 @@ from rostra.gateway.answer import Answer, Header, HttpError, json_answer
 from rostra.gateway.compression import accepts_gzip
 from rostra.gateway.encoding import encode_json, indent_json
 from rostra.gateway.fragments import Fragments
-from rostra.gateway.key_requests import key_of, required_key
+from rostra.gateway.key_requests import key_of, required_key, with_clean_key
 from rostra.gateway.lookups import Lookup, Match
 from rostra.gateway.read import Read
 from rostra.gateway.reads import Reads, contact_headers
@@ -116,15 +116,12 @@ class CatalogReads:
 
     def keys(self, request: Request) -> Read:
         """A key, all keys with a prefix, or their names, from views. Single reads that do not block use other ways."""
-        options, parameters, name = self._options(request), request.parameters, key_of(request)
+        options, parameters = self._options(request), request.parameters
         if "limit" in parameters or "start-after" in parameters:
             raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')
-        if "keys" in parameters:
-            lookup = key_lookups.key_names(name, parameters.get("separator").encode())
-        elif "recurse" in parameters:
-            lookup = key_lookups.key_tree(name)
-        else:
-            lookup = key_lookups.key(required_key(request), is_raw="raw" in parameters)
+        lookup = _key_lookup(request)
+        if clean := with_clean_key(request):
+            lookup = key_lookups.either(lookup, _key_lookup(clean))
         return self._prepare(request, options, lookup, None)
 
     def _options(self, request: Request, *, namespaced: bool = True) -> ReadOptions:
@@ -144,6 +141,15 @@ class CatalogReads:
         return self._reads.prepare(
             lookup, options, match=match, pretty=pretty, cacheable=cacheable, near=near, gzip=gzip, rights=request.rights
         )
+
+
+def _key_lookup(request: Request) -> Lookup:
+    parameters = request.parameters
+    if "keys" in parameters:
+        return key_lookups.key_names(key_of(request), parameters.get("separator").encode())
+    if "recurse" in parameters:
+        return key_lookups.key_tree(key_of(request))
+    return key_lookups.key(required_key(request), is_raw="raw" in parameters)
 
 
 def understands(text: str, schema: Schema) -> bool:

@@ -75,6 +75,23 @@ def key_names(prefix: bytes, separator: bytes) -> Lookup:
     return Lookup((keys_topic(prefix),), ("names", separator), rows, shape, is_heavy=True, present=present)
 
 
+def either(first: Lookup, second: Lookup) -> Lookup:
+    """The answer of ``first`` while its topic has keys, else that of ``second``. Both are of one kind, and have one topic."""
+
+    def chosen(views: Views) -> tuple[Lookup, Views]:
+        return (first, views[:1]) if len(views[0]) else (second, views[1:])
+
+    def rows(views: Views) -> Iterable[Row]:
+        lookup, own = chosen(views)
+        return lookup.rows(own)
+
+    def shape(views: Views, encoded: list[bytes]) -> bytes:
+        lookup, own = chosen(views)
+        return lookup.shape(own, encoded)
+
+    return Lookup(first.topics + second.topics, first.key, rows, shape, is_heavy=first.is_heavy, present=first.present)
+
+
 def sessions() -> Lookup:
     """``/v1/session/list``."""
     return _sessions("list", lambda _: True)

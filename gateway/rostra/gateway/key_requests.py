@@ -1,7 +1,8 @@
 """Reads the requests of ``/v1/kv``: which key, and what to do with it. Statuses and texts of refusals are Consul's.
 
 A key is what the client wrote behind ``/v1/kv/``, decoded once, as bytes: ``//``, ``..`` and a slash at the start belong to it, and it need
-not be UTF-8. Consul redirects some of these names, and a client that follows the redirect writes an empty value.
+not be UTF-8. Consul redirects such a name to its clean form, and a client that follows the redirect writes an empty value. So only reads
+use the clean form here, and only if they find nothing under the name itself.
 """
 
 from __future__ import annotations
@@ -9,8 +10,10 @@ from __future__ import annotations
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
+from msgspec.structs import replace
+
 from rostra.gateway.answer import HttpError
-from rostra.gateway.request import MAX_INDEX, Parameters, Request
+from rostra.gateway.request import MAX_INDEX, Parameters, Request, clean_path
 from rostra.gateway.session_requests import session_id
 from rostra.model.keys import KeyOperation, KeyVerb
 
@@ -22,6 +25,15 @@ def key_of(request: Request) -> bytes:
     """The key or prefix in the path."""
     raw = request.raw_path
     return (unquote_to_bytes(raw) if b"%" in raw else raw)[len(PREFIX) :]
+
+
+def with_clean_key(request: Request) -> Request | None:
+    """The request for the name without empty, ``.`` and ``..`` segments. None if the name has none, or if nothing of it remains."""
+    path = PREFIX + key_of(request)
+    clean = clean_path(path)
+    if clean == path or not clean.startswith(PREFIX) or (clean == PREFIX and not is_list(request.parameters)):
+        return None
+    return replace(request, raw_path=clean.replace(b"%", b"%25"))
 
 
 def is_list(parameters: Parameters) -> bool:

@@ -7,15 +7,16 @@ only keys that somebody watches.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.answer import Answer, Header, HttpError, StreamedAnswer
 from rostra.gateway.catalog import CatalogReads, is_pretty, render_encoded
 from rostra.gateway.commands import CommandEndpoint
 from rostra.gateway.compression import accepts_gzip
 from rostra.gateway.key_gets import KeyGet
 from rostra.gateway.key_lists import list_keys
-from rostra.gateway.key_requests import delete_operation, is_list, put_operation, required_key
+from rostra.gateway.key_requests import delete_operation, is_list, put_operation, required_key, with_clean_key
 from rostra.gateway.read import Read
 from rostra.gateway.remote_datacenters import AllDatacenters, Datacenters
 from rostra.gateway.request import ReadOptions, Request, check_namespace, check_partition, check_read_parameters, read_options
@@ -40,13 +41,30 @@ class KeyEndpoints:
         options = self._read_options(request)
         if options.index:
             return self._catalog.read(CatalogReads.keys, request)
-        return None if is_list(request.parameters) or self._catalog.other(request) else self._get(request, options)
+        if is_list(request.parameters) or self._catalog.other(request) or with_clean_key(request):
+            return None
+        return self._get(request, options)
 
     async def get(self, request: Request) -> Answer | StreamedAnswer:
         """All reads."""
-        options, datacenter = self._read_options(request), self._catalog.other(request)
+        options = self._read_options(request)
         if options.index:
             return await self._catalog.handle(CatalogReads.keys, request)
+        clean = with_clean_key(request)
+        if clean is None:
+            return await self._ask(request, options)
+        try:
+            answer = await self._ask(request, options)
+        except PermissionDenied:  # a rule for the clean name need not cover the name as written
+            return await self._ask(clean, options)
+        if isinstance(answer, Answer) and answer.status == 404:
+            with suppress(PermissionDenied):
+                return await self._ask(clean, options)
+        return answer
+
+    async def _ask(self, request: Request, options: ReadOptions) -> Answer | StreamedAnswer:
+        """A read that does not block, of exactly the name in the request."""
+        datacenter = self._catalog.other(request)
         if is_list(request.parameters):
             return await list_keys(self._keys, request, options.consistency, datacenter, pretty=is_pretty(request, self._settings))
         get = self._get(request, options)

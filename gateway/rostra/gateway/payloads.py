@@ -20,7 +20,7 @@ Count = Annotated[int, Meta(ge=0, le=2**31)]
 Duration: TypeAlias = str | int | float
 """Text with units, or a number of nanoseconds."""
 
-_ONE_PLACE: Final = {
+ONE_PLACE: Final = {
     "namespace": 'there is one namespace, "default"',
     "partition": 'there is one partition, "default"',
     "peername": "clusters are not peered",
@@ -71,7 +71,7 @@ class DefinitionBody(Body, forbid_unknown_fields=False):
 class CatalogCheckBody(Body):
     """A check in a catalog registration."""
 
-    unserved: ClassVar = _ONE_PLACE | _NO_EXPOSED_PORT
+    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT
     ignored: ClassVar = _OF_INDEXES
 
     node: str = ""
@@ -92,7 +92,7 @@ class CatalogCheckBody(Body):
 class CatalogServiceBody(Body):
     """A service in a catalog registration. The fields of the service mesh are accepted without effect."""
 
-    unserved: ClassVar = _ONE_PLACE | _NO_LOCALITY | {"ports": 'a service has one port, "Port"'}
+    unserved: ClassVar = ONE_PLACE | _NO_LOCALITY | {"ports": 'a service has one port, "Port"'}
     ignored: ClassVar = _OF_INDEXES | {"contenthash", "datacenter"}
 
     kind: str = ""
@@ -115,7 +115,7 @@ class RegisterBody(Body):
     """``PUT /v1/catalog/register``."""
 
     aliases: ClassVar = {"meta": "nodemeta"}
-    unserved: ClassVar = _ONE_PLACE | _NO_LOCALITY
+    unserved: ClassVar = ONE_PLACE | _NO_LOCALITY
     ignored: ClassVar = _OF_INDEXES | _OF_REQUEST
 
     id: str = field(name="ID", default="")
@@ -134,7 +134,7 @@ class RegisterBody(Body):
 class DeregisterBody(Body):
     """``PUT /v1/catalog/deregister``."""
 
-    unserved: ClassVar = _ONE_PLACE
+    unserved: ClassVar = ONE_PLACE
     ignored: ClassVar = _OF_REQUEST
 
     node: str = ""
@@ -149,7 +149,7 @@ class DeregisterBody(Body):
 class AgentCheckBody(Body):
     """A check for this agent to run: ``PUT /v1/agent/check/register``, and the checks of a service."""
 
-    unserved: ClassVar = _ONE_PLACE | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
+    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
     ignored: ClassVar = _OF_INDEXES | {"node", "output", "servicename", "servicetags", "type"}
 
     id: str = field(name="ID", default="")
@@ -211,7 +211,7 @@ class AgentServiceBody(Body):
 class TtlBody(Body):
     """``PUT /v1/agent/check/update/ID``."""
 
-    unserved: ClassVar = _ONE_PLACE
+    unserved: ClassVar = ONE_PLACE
 
     status: str = ""
     output: str = ""

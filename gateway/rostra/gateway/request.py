@@ -5,6 +5,7 @@ https://developer.hashicorp.com/consul/api-docs/features/consistency and …/fea
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import parse_qs, unquote_to_bytes, urlencode
@@ -79,6 +80,18 @@ class Request(Struct, frozen=True):
     def acting(self, secret: str, rights: Rights) -> Request:
         """The request with the rights of its token."""
         return replace(self, secret=secret, rights=rights)
+
+
+def clean_path(raw_path: bytes) -> bytes:
+    """Removes empty, ``.`` and ``..`` segments. A slash at the end stays.
+
+    It looks at the path before it is decoded, because escaped characters belong to a name. Consul decodes first, and so has no URL for a
+    service called ``/lead`` or ``a//b``.
+    """
+    if b"//" not in raw_path and b"/." not in raw_path:
+        return raw_path
+    clean = posixpath.normpath(b"/" + raw_path.lstrip(b"/"))
+    return clean + b"/" if raw_path.endswith(b"/") and clean != b"/" else clean
 
 
 def accepted_types(headers: Mapping[str, str]) -> Sequence[str]:

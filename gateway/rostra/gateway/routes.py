@@ -375,7 +375,7 @@ def _event_routes(endpoints: Endpoints) -> Sequence[Route]:
 
 
 def _console_routes(endpoints: Endpoints) -> Sequence[Route]:
-    """Names are in the query, because a path cannot have every name (``app.clean_path``)."""
+    """Names are in the query, because a path cannot have every name (``request.clean_path``)."""
     console = endpoints.console
     rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
     return [

@@ -9,9 +9,10 @@ from typing import Annotated, ClassVar, NamedTuple, TypeVar
 from msgspec import Meta, field
 from msgspec.structs import replace
 
+from rostra.base64_text import decode_base64
 from rostra.gateway.answer import HttpError
 from rostra.gateway.bodies import Body, decode_body
-from rostra.gateway.payloads import CatalogCheckBody, CatalogServiceBody
+from rostra.gateway.payloads import ONE_PLACE, CatalogCheckBody, CatalogServiceBody
 from rostra.gateway.registrations import catalog_check, catalog_service
 from rostra.gateway.request import MAX_INDEX
 from rostra.model.catalog import Node
@@ -31,18 +32,20 @@ from rostra.model.plain import plain_address, plain_service
 
 Number = Annotated[int, Meta(ge=0)]
 """A number of 64 bits; ``_in_range`` checks the upper end."""
+Base64 = Annotated[str, Meta(extra_json_schema={"contentEncoding": "base64"})]
+Byte = Annotated[int, Meta(ge=0, le=255)]
 
 V = TypeVar("V", bound=Enum)
 
 
 class KeyBody(Body):
-    """An operation on a key. ``Value`` is in base64."""
+    """An operation on a key. ``Value`` is in base64, or a list of its bytes."""
 
-    ignored: ClassVar = frozenset({"namespace"})
+    unserved: ClassVar = ONE_PLACE
 
     verb: str = ""
     key: str = ""
-    value: bytes = b""
+    value: Base64 | list[Byte] = ""
     flags: Number = 0
     index: Number = 0
     session: str = ""
@@ -123,7 +126,7 @@ def parse_transaction(body: bytes) -> ParsedTransaction:
     only_reads = True
     for number, each in enumerate(each for each in bodies if each != OperationBody()):
         try:
-            operation = _operation(each)
+            operation = _operation(each, number)
         except _UnknownVerbError as error:
             errors.append(OperationError(number, f'unknown {error.kind} verb "{error.verb}"'))
             only_reads = only_reads and error.kind == "KV"
@@ -147,12 +150,12 @@ def _verb(verbs: Callable[[str], V], kind: str, text: str) -> V:
         raise _UnknownVerbError(kind, text) from None
 
 
-def _operation(body: OperationBody) -> Operation:
+def _operation(body: OperationBody, number: int) -> Operation:
     """The domain value. The first kind counts, as in Consul."""
     if body.kv is not None:
-        key = body.kv
+        key, value = body.kv, _bytes(body.kv.value, number)
         verb, flags, index = _verb(KeyVerb, "KV", key.verb), _in_range(key.flags, "Flags"), _in_range(key.index, "Index")
-        return KeyOperation(verb, key.key.encode(), key.value, flags, index, key.session.lower())
+        return KeyOperation(verb, key.key.encode(), value, flags, index, key.session.lower())
     if body.node is not None:
         node = body.node.node
         tagged = {tag: plain_address(text)[0] for tag, text in node.tagged_addresses.items()}
@@ -164,6 +167,13 @@ def _operation(body: OperationBody) -> Operation:
     assert body.check is not None
     check = replace(catalog_check(body.check.check, ""), modify_index=_in_range(body.check.check.modify_index))
     return CheckOperation(_verb(CatalogVerb, "Check", body.check.verb), check)
+
+
+def _bytes(value: str | list[int], number: int) -> bytes:
+    try:
+        return decode_base64(value) if isinstance(value, str) else bytes(value)
+    except ValueError:
+        raise HttpError(400, f"Failed to parse body: Invalid base64 encoded string at `[{number}].KV.Value`") from None
 
 
 def _in_range(number: int, name: str = "ModifyIndex") -> int:

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from base64 import b64decode
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple, Self
 from urllib.parse import quote
 
-from rostra.cli.http_api import Api
+from rostra.cli.http_api import Api, Refused
 from rostra.errors import BadRequest
 
 QUERYING = "querying Consul agent"
@@ -68,6 +70,18 @@ class KeyStore:
         query = {"keys": "", "separator": separator}
         return self._api.block(path_of_key(prefix), QUERYING, 0, query, may_be_missing=True)[1] or []
 
+    def name_of(self, argument: str, *, is_prefix: bool) -> str:
+        """The key or prefix that an argument stands for. A slash at its start is cut, as by Consul, unless only the name with the slash has
+        keys: the API can store such names."""
+        cut = argument.removeprefix("/")
+        if cut in (argument, ""):
+            return cut
+        exists = partial(self.names, separator="/") if is_prefix else self.get
+        try:
+            return argument if not exists(cut) and exists(argument) else cut
+        except Refused:  # the request that follows shows what matters of it
+            return cut
+
     def put(self, key: str, value: bytes, query: Mapping[str, str] | None = None, doing: str = WRITING) -> Written:
         """Writes the key. The query has flags and at most one condition: ``cas``, ``acquire`` or ``release``."""
         answer = self._api.ask("PUT", path_of_key(key), doing, query, value)
@@ -81,16 +95,16 @@ class KeyStore:
 
 def path_of_key(key: str) -> str:
     """A key is taken as it is written: its slashes are those of the path."""
-    return "/v1/kv/" + quote(key)
+    return "/v1/kv/" + quote(os.fsencode(key))
 
 
 def key_argument(arguments: Sequence[str]) -> str:
-    """The key or prefix after the flags, empty if there is none. Keys do not begin with a slash: one that a user has put there is cut."""
+    """The key or prefix after the flags, empty if there is none."""
     if len(arguments) > 1:
         raise BadRequest(f"Too many arguments (expected 1, got {len(arguments)})")
-    return arguments[0].removeprefix("/") if arguments else ""
+    return arguments[0] if arguments else ""
 
 
-def decode_base64(text: bytes) -> bytes:
-    """Raises ``ValueError`` with the reason if it is not base64 with padding. White space does not count."""
-    return b64decode(b"".join(text.split()), validate=True)
+def has_hidden_characters(key: str) -> bool:
+    """Whether the name has a character that a terminal does not show, such as the carriage return of a line from Windows."""
+    return not os.fsencode(key).decode(errors="replace").isprintable()

@@ -53,6 +53,16 @@ def test_a_token_works_at_every_agent_at_once_and_is_refused_as_soon_as_it_is_de
             eventually(lambda node=node: status(node, token.secret, OWN) == REFUSED, AT_ONCE_S, node.node)  # noqa: B023
 
 
+def test_a_name_with_a_slash_too_many_shows_what_the_token_may_read_under_the_clean_name(fleet: Guarded) -> None:
+    node, token = fleet.nodes["deny"], fleet.create('key_prefix "open/door" { policy = "read" }')
+    for key in ("open/door", "closed"):
+        node.api.put(f"/v1/kv/{key}", key)
+    for query in ("?", "?recurse", "?index=999999&wait=1ms", "?recurse&index=999999&wait=1ms"):
+        assert [record["Key"] for record in ask(node, token.secret, f"/v1/kv/open%2F/door{query}").json()] == ["open/door"], query
+        assert status(node, token.secret, f"/v1/kv/open/door%2F..%2F..%2Fclosed{query}") == 404, query
+    fleet.delete(token)
+
+
 def test_a_token_that_was_refused_works_once_it_exists(fleet: Guarded) -> None:
     secret = "0f7a1b02-5a3c-4c52-8f0e-3c6d1c1f2a01"
     assert {status(node, secret, OWN) for node in fleet.nodes.values()} == {REFUSED}

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from base64 import b64encode
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 
@@ -45,6 +46,9 @@ def test_a_file_is_read_as_editors_of_any_system_save_it(rostra: Rostra, agent: 
         ('[{"key": "a"}, {"key": "b", "value": 1}]', 'the "value" of key b is not a text in base64'),
         ('[{"key": "a"}, {"key": "b", "value": "aGk"}]', "Error base 64 decoding value for key b: Incorrect padding"),
         ('[{"key": "a"}, {"key": "b", "value": "ü"}]', "Error base 64 decoding value for key b: "),
+        ('[{"key": "a"}, {"key": "b", "value": "Welcome to the shop"}]', "Error base 64 decoding value for key b: "),
+        ('[{"key": "a"}, {"key": "b", "namespace": "one"}]', 'key b has a "namespace"'),
+        ('[{"key": "a"}, {"key": "b", "Partition": "one"}]', 'key b has a "partition"'),
         ('[{"key": "a"}, {"key": "\\ud800"}]', 'Cannot unmarshal data: entry 2 has no "key"'),
         ('[{"key": "a"}', "Cannot unmarshal data: Expecting ',' delimiter: line 1 column 14"),
         ("[" * 100_000, "Cannot unmarshal data: maximum recursion depth"),
@@ -136,3 +140,84 @@ def test_an_export_to_a_file_shows_on_the_terminal_how_far_it_is(agent: FakeAgen
     assert json.loads(done.stdout) == [{"key": "a", "flags": 0, "value": ""}]
     assert b"Reading" in os.read(terminal, 65536)
     os.close(terminal)
+
+
+PRIVATE_KEY = "-----BEGIN PRIVATE KEY-----\nMIIEvQIBADANBg==\n-----END PRIVATE KEY-----"
+
+
+@pytest.mark.parametrize(
+    ("words", "value", "query", "warning"),
+    [
+        (["k", PRIVATE_KEY], PRIVATE_KEY, {}, ""),
+        (["k", "--datacenter=dc1"], "--datacenter=dc1", {}, "looks like the flag -datacenter,"),
+        (["k", "--token=abc --verbose"], "--token=abc --verbose", {}, "looks like the flag -token,"),
+        (["k", "token"], "token", {}, ""),
+        # Consul refuses these lines.
+        (["k", "v", "-flags=3"], "v", {"flags": ["3"]}, ""),
+        (["k", "-flags=3", "v"], "v", {"flags": ["3"]}, ""),
+        (["k", "-flags", "3"], "", {"flags": ["3"]}, ""),
+        (["k", "--", "-1"], "-1", {}, ""),
+        (["k", "--", "-h"], "-h", {}, ""),
+    ],
+)
+def test_the_one_word_behind_the_key_is_data_and_more_words_may_be_flags(rostra, agent, words, value, query, warning) -> None:
+    agent.answers["PUT /v1/kv/k"] = True
+    outcome = rostra("kv", "put", *words)
+    (request,) = agent.requests
+    assert (outcome.code, request.body.decode(), request.query) == (exits.OK, value, query)
+    assert "X-Consul-Token" not in request.headers
+    assert warning in outcome.err if warning else not outcome.err
+    assert "abc" not in outcome.err
+
+
+@pytest.mark.parametrize("words", [["k", PRIVATE_KEY, "-flags=3"], ["k", "-MIIEvQ", "-flags=3"], [PRIVATE_KEY]])
+def test_no_refusal_repeats_a_value(rostra, agent, words) -> None:
+    outcome = rostra("kv", "put", *words)
+    assert (outcome.code, agent.requests) == (exits.FAILED, [])
+    assert "put -- before data that begins with a dash" in outcome.err
+    assert "MIIE" not in outcome.err
+
+
+@pytest.mark.parametrize("key", ["a\r", "\ufeffa", "a\u200b"])
+def test_a_name_with_a_hidden_character_is_written_only_if_it_is_there_already(rostra, agent, key) -> None:
+    path = f"/v1/kv/{quote(key)}"
+    agent.answers[f"PUT {path}"] = True
+    outcome = rostra("kv", "put", key, "1")
+    assert (outcome.code, [request.method for request in agent.requests]) == (exits.FAILED, ["GET"])
+    assert repr(key) in outcome.err
+    agent.answers[f"GET {path}"] = [record(key)]
+    assert rostra("kv", "put", key, "1").code == exits.OK
+
+
+def record(key: str) -> dict[str, object]:
+    return {"Key": key, "Value": "eA==", "Flags": 0, "LockIndex": 0, "CreateIndex": 1, "ModifyIndex": 1}
+
+
+def test_a_slash_at_the_start_is_cut_unless_only_the_name_with_it_exists(rostra, agent) -> None:
+    agent.answers |= {"GET /v1/kv//a": [record("/a")], "DELETE /v1/kv//a": True, "DELETE /v1/kv/a": True}
+    assert rostra("kv", "get", "/a").out == "x\n"
+    assert '"key": "/a"' in rostra("kv", "export", "/a").out
+    assert rostra("kv", "delete", "/a").out == "Success! Deleted key: /a\n"
+    assert agent.requests[-1].path == "/v1/kv//a"
+    agent.answers["GET /v1/kv/a"] = [record("a")]
+    assert rostra("kv", "delete", "/a").out == "Success! Deleted key: a\n"
+    assert agent.requests[-1].path == "/v1/kv/a"
+
+
+def test_a_name_that_is_not_utf_8_can_be_removed(rostra, agent) -> None:
+    agent.answers["DELETE /v1/kv/a%FF"] = True
+    assert rostra("kv", "delete", os.fsdecode(b"a\xff")).code == exits.OK
+
+
+def test_an_export_with_odd_names_is_imported_whole_with_a_warning(rostra, agent) -> None:
+    agent.answers["PUT /v1/txn"] = {"Results": [], "Errors": None}
+    outcome = rostra("kv", "import", json.dumps([{"key": key, "namespace": "default"} for key in ("a\r", "/b", "c")]))
+    assert [key for key, _, _ in written(agent)] == ["a\r", "/b", "c"]
+    assert "is now part of a name: 'a\\r' and 1 more" in outcome.err
+
+
+@pytest.mark.parametrize(("data", "value"), [("aGVs\r\nbG8=\n", b"hello"), ("aGVs bG8=", b"hello"), ("Welcome to the shop", None)])
+def test_base64_may_be_wrapped_but_plain_text_is_refused(rostra, agent, data, value) -> None:
+    agent.answers["PUT /v1/kv/k"] = True
+    rostra("kv", "put", "-base64", "k", data)
+    assert [request.body for request in agent.requests] == ([value] if value else [])

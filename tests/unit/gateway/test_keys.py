@@ -52,6 +52,47 @@ async def test_a_key_has_the_name_that_the_client_wrote(world: World, name: byte
     assert (await world.get(in_url(name))).status == 404
 
 
+@pytest.mark.parametrize("blocking", ["", "&index=99&wait=1ms"])
+@pytest.mark.parametrize(
+    ("odd", "clean"),
+    [
+        ("/cfg/app/db?raw", "cfg/app/db?raw"),
+        ("cfg//app/db?", "cfg/app/db?"),
+        ("cfg/x/../app/./db?", "cfg/app/db?"),
+        ("cfg%2F/app/100%25?", "cfg/app/100%25?"),
+        ("cfg//app?recurse", "cfg/app?recurse"),
+        ("cfg//?keys&separator=/", "cfg/?keys&separator=/"),
+        ("/?recurse", "?recurse"),
+    ],
+)
+async def test_a_read_that_finds_nothing_under_its_name_reads_the_clean_name(world: World, odd: str, clean: str, blocking: str) -> None:
+    await world.put("/v1/kv/cfg/app/db", b"1")
+    await world.put("/v1/kv/cfg/app/100%25", b"2")
+    answer = await world.get(f"/v1/kv/{odd}{blocking}")
+    assert (answer.status, answer.body) == (200, (await world.get(f"/v1/kv/{clean}")).body)
+
+
+@pytest.mark.parametrize("query", ["?", "?recurse", "?keys"])
+async def test_a_watch_follows_the_clean_name_until_its_own_has_a_key(world: World, query: str) -> None:
+    await world.put("/v1/kv/other")
+    answer = await world.get(f"/v1/kv/a//b{query}")
+    for method, written, shown in (("PUT", "a/b", '"a/b"'), ("PUT", "a//b", '"a//b"'), ("DELETE", "a//b", '"a/b"')):
+        watch = asyncio.create_task(world.get(f"/v1/kv/a//b{query}&index={answer.index}"))
+        await until(lambda: world.blocked == 1)
+        await world.ask(method, f"/v1/kv/{written}")
+        answer = await watch
+        assert shown in answer.text
+        assert (await world.get(f"/v1/kv/a//b{query}")).body == answer.body
+
+
+async def test_a_write_never_uses_the_clean_name(world: World) -> None:
+    await world.put("/v1/kv/a/b", b"1")
+    await world.ask("DELETE", "/v1/kv/a//b")
+    await world.ask("DELETE", "/v1/kv//?recurse")
+    await world.put("/v1/kv/a//b", b"2")
+    assert (await world.get("/v1/kv/a/b?raw")).body == b"1"
+
+
 async def test_a_record_has_consuls_form(world: World) -> None:
     await world.put("/v1/kv/a&%FF?flags=18446744073709551615", b"hello")
     answer = await world.get("/v1/kv/a&%FF")

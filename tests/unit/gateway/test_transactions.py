@@ -93,3 +93,20 @@ async def test_a_node_of_another_datacenter_shows_it(world: World) -> None:
 async def test_a_bad_body_is_refused_with_its_fault(world: World, body: bytes, status: int, text: str) -> None:
     answer = await world.put("/v1/txn", body)
     assert (answer.status, answer.text) == (status, text)
+
+
+@pytest.mark.parametrize(
+    ("fields", "stored"),
+    [
+        ({"Value": "eA==\n"}, b"x"),
+        ({"Value": "e\r\nA=\n="}, b"x"),
+        ({"Value": [120, 121]}, b"xy"),
+        ({"Value": "eA==", "Namespace": "default", "Partition": ""}, b"x"),
+        *(({"Value": value}, None) for value in ("eA", "e A==", "eA== ", "eA==eA==", "-_-_", "eHh4=", "====", "ü", [256])),
+        ({"Value": "eA==", "Namespace": "one"}, None),
+    ],
+)
+async def test_a_value_has_the_forms_that_consul_takes_and_its_place_is_not_dropped(world: World, fields, stored) -> None:
+    answer = await world.put("/v1/txn", json.dumps([{"KV": {"Verb": "set", "Key": "k", **fields}}]))
+    record = world.hub.state.store.keys.get(b"k")
+    assert (answer.status, record and record.value) == (200 if stored else 400, stored)

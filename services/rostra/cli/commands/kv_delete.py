@@ -28,9 +28,10 @@ def run(arguments: Sequence[str]) -> int:
     parser.unsigned("modify-index", "The modify index for -cas, as kv get -detailed shows it.")
     parser.switch("recurse", "Delete all keys that begin with the prefix.")
     options = parser.parse(arguments)
-    key = key_argument(options.arguments)
-    _check(options, key)
+    argument = key_argument(options.arguments)
+    _check(options, argument.removeprefix("/"))
     store = KeyStore(Api(options))
+    key = store.name_of(argument, is_prefix=options.recurse)
     if options.recurse:
         if can_ask() and (question := _question(store, key)) and not is_agreed(question):
             raise Conflict("Nothing was deleted")

@@ -10,7 +10,7 @@ from typing import Any, Final
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
-from rostra.cli.key_store import QUERYING, key_argument, path_of_key
+from rostra.cli.key_store import QUERYING, KeyStore, key_argument, path_of_key
 from rostra.cli.output import Progress, print_bytes
 from rostra.errors import Unavailable
 
@@ -31,8 +31,8 @@ def run(arguments: Sequence[str]) -> int:
     )
     add_server_flags(parser)
     options = parser.parse(arguments)
-    path = path_of_key(key_argument(options.arguments))
-    entries = _entries(_read(Api(options), path))
+    argument, api = key_argument(options.arguments), Api(options)
+    entries = _entries(_read(api, path_of_key(KeyStore(api).name_of(argument, is_prefix=True))))
     print_bytes(("[\n" + ",\n".join(entries) + "\n]\n" if entries else "[]\n").encode())
     return exits.OK
 

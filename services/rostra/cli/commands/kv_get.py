@@ -34,8 +34,8 @@ def run(arguments: Sequence[str]) -> int:
     parser.switch("recurse", "Show all keys that begin with the prefix, with their values.")
     parser.value("separator", "For -keys; empty: whole names.", default="/", metavar="text")
     options = parser.parse(arguments)
-    key = key_argument(options.arguments)
-    store = KeyStore(Api(options))
+    argument, store = key_argument(options.arguments), KeyStore(Api(options))
+    key = store.name_of(argument, is_prefix=options.keys or options.recurse)
     if options.keys:
         for name in store.names(key, options.separator):
             print(visible(name))

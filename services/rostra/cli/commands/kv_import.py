@@ -9,12 +9,13 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from rostra.base64_text import decode_base64
 from rostra.cli import exits
 from rostra.cli.files import data_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
-from rostra.cli.key_store import KeyStore, decode_base64
-from rostra.cli.output import tracked, visible
+from rostra.cli.key_store import KeyStore, has_hidden_characters
+from rostra.cli.output import complain, tracked, visible
 from rostra.errors import BadRequest, Conflict
 from rostra.text_files import decode
 
@@ -56,6 +57,10 @@ def run(arguments: Sequence[str]) -> int:
         _write(api, batch)
         for entry in batch.entries:
             print(f"Imported: {visible(entry.key)}")
+    # They are not refused, because an export must import whole.
+    if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
+        more = f" and {len(odd) - 1} more" if len(odd) > 1 else ""
+        complain(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {odd[0]!r}{more}")
     return exits.OK
 
 
@@ -94,8 +99,11 @@ def _entry(number: int, item: Any) -> Entry:
         raise BadRequest(f'Cannot unmarshal data: the "flags" of key {key} are not a whole number from 0 to {2**64 - 1}')
     if not isinstance(value, str):
         raise BadRequest(f'Cannot unmarshal data: the "value" of key {key} is not a text in base64')
+    for place in ("namespace", "partition"):
+        if fields.get(place) not in (None, "", "default"):
+            raise BadRequest(f'Cannot unmarshal data: key {key} has a "{place}"; there is only one {place}, "default"')
     try:
-        return Entry(key, flags, decode_base64(value.encode()))
+        return Entry(key, flags, decode_base64(value))
     except ValueError as error:
         raise BadRequest(f"Error base 64 decoding value for key {key}: {error}") from None
 

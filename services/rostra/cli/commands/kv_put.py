@@ -5,11 +5,12 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Sequence
 
+from rostra.base64_text import decode_base64
 from rostra.cli import exits
 from rostra.cli.files import data_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.key_store import WRITING, KeyStore, decode_base64
+from rostra.cli.key_store import WRITING, KeyStore, has_hidden_characters
 from rostra.errors import BadRequest, Conflict
 
 
@@ -18,13 +19,15 @@ def run(arguments: Sequence[str]) -> int:
         "kv put",
         """
         Writes a key. The data is the value itself, @FILE for the content of a file, or - for
-        standard input; without it the value is empty.
+        standard input; without it the value is empty. Flags stand before the key: the word behind
+        it is the data, even if it begins with a dash.
 
             rostra kv put redis/config/connections 5
 
             rostra kv put -cas -modify-index=844 redis/config/connections 6
         """,
         arguments="KEY [DATA]",
+        has_data=True,
     )
     add_server_flags(parser)
     parser.switch("acquire", "Lock the key for the session, unless another one holds it.")
@@ -38,7 +41,10 @@ def run(arguments: Sequence[str]) -> int:
     key, value = _key_and_value(options)
     condition, doing, refusal, done = _condition(options, key)
     query = {**condition, **({"flags": str(options.flags)} if options.flags else {})}
-    if not KeyStore(Api(options)).put(key, value, query, doing).is_done:
+    store = KeyStore(Api(options))
+    if has_hidden_characters(key) and store.get(key) is None:
+        raise BadRequest(f"{WRITING}: Invalid key. Key must not have a character that cannot be printed: {key!r}")
+    if not store.put(key, value, query, doing).is_done:
         raise Conflict(refusal)
     print(done)
     return exits.OK
@@ -53,12 +59,18 @@ def _key_and_value(options: Namespace) -> tuple[str, bytes]:
     value = data_of(data[0]) if data else b""
     if options.base64:
         try:
-            value = decode_base64(value)
+            value = decode_base64(_joined(value))
         except ValueError as error:
             raise BadRequest(f"Error! Cannot base 64 decode data: {error}") from None
     if key.startswith("/"):
         raise BadRequest(f"{WRITING}: Invalid key. Key must not begin with a '/': {key}")
     return key, value
+
+
+def _joined(text: bytes) -> bytes:
+    """Removes spaces between whole groups of base64, where a shell has joined lines. Others stay, because they show plain text."""
+    words = text.translate(None, b"\r\n").split()
+    return text if any(len(word) % 4 for word in words) else b"".join(words)
 
 
 def _condition(options: Namespace, key: str) -> tuple[dict[str, str], str, str, str]:
