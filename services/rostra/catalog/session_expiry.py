@@ -71,6 +71,7 @@ class SessionExpiry:
                         await asyncio.sleep(TRY_AGAIN_S)
                     finally:
                         self._term = 0
+                        self._timers.restart()
                 else:
                     await changed.wait()
         finally:
@@ -79,7 +80,6 @@ class SessionExpiry:
     async def _lead(self, term: int) -> None:
         """Returns when this server no longer leads in that term."""
         await self._reads.wait_until_fresh(Consistency.DEFAULT)
-        self._timers.restart()
         wake = asyncio.Event()
         forget = self._leadership.listen(wake.set)
         sessions = asyncio.ensure_future(self._watch_sessions(wake))

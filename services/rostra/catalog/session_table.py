@@ -18,19 +18,23 @@ Binding: TypeAlias = tuple[str, str]
 class SessionTable(Table[str, Session]):
     """Sessions by folded ID."""
 
-    __slots__ = ("_bound", "_journal", "_lost")
+    __slots__ = ("_bound", "_journal", "_lost", "changed")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__()
         self._journal = journal
         self._bound: dict[Binding, set[str]] = {}
         self._lost: set[str] = set()
+        self.changed: set[str] | None = None
+        """Collects the keys that are set, if the leader's timers have put a set here. It is no part of the replicated state."""
 
     def set(self, key: str, record: Session | None) -> None:
         """Stores the session under its folded ID. None removes it."""
         old = self.get(key)
         self._journal.undo_with(partial(self.set, key, old))
         self._journal.touch(SESSIONS_TOPIC, key)
+        if self.changed is not None:
+            self.changed.add(key)
         if old is not None:
             for binding in bindings(old):
                 self._bound[binding].discard(key)

@@ -7,9 +7,9 @@ session ends after twice its time to live, as in Consul: clients renew it after 
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterable
 from typing import Final
 
+from rostra.catalog.session_table import SessionTable
 from rostra.config.durations import parse_duration
 from rostra.model.sessions import Session
 
@@ -24,21 +24,28 @@ class SessionTimers:
         self._ends: dict[str, float] = {}
         self._known: set[str] = set()
         self._queue: list[tuple[float, str]] = []
+        self._followed: SessionTable | None = None
 
     def restart(self) -> None:
-        """Forgets all timers."""
+        """Forgets all timers, and no longer follows the sessions."""
+        if self._followed is not None:
+            self._followed.changed = self._followed = None
         self._ends.clear()
         self._known.clear()
         self._queue.clear()
 
-    def follow(self, sessions: Iterable[Session], now: float) -> None:
-        """Takes over the present sessions: starts the timers of new ones, and forgets those that ended."""
-        present = {session.id: session for session in sessions}
-        for gone in self._known - present.keys():
-            self._known.discard(gone)
-            self._ends.pop(gone, None)
-        for new in present.keys() - self._known:
-            self.renew(present[new], now)
+    def follow(self, sessions: SessionTable, now: float) -> None:
+        """Starts the timers of new sessions, and forgets those that ended. Looks only at the sessions that changed since the last call,
+        unless the table is a new one, as after a restore."""
+        changed = self._known.union(sessions.keys()) if sessions.changed is None else sessions.changed
+        self._followed, sessions.changed = sessions, set()
+        for session_id in changed:
+            session = sessions.get(session_id)
+            if session is None:
+                self._known.discard(session_id)
+                self._ends.pop(session_id, None)
+            elif session_id not in self._known:
+                self.renew(session, now)
 
     def renew(self, session: Session, now: float) -> float | None:
         """Starts the time to live again. Returns the seconds until the session ends; None if it has no time to live."""
