@@ -861,7 +861,7 @@ class GetConfigurationResponse(_message.Message):
 
     @_builtins.property
     def progress(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberProgress]:
-        """Progress of each member; only from the leader."""
+        """Progress of each other member; only from the leader. The leader lists itself only while it cannot write."""
 
     def __init__(
         self,
@@ -889,10 +889,13 @@ class MemberProgress(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     MATCH_INDEX_FIELD_NUMBER: _builtins.int
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
+    CANNOT_WRITE_FIELD_NUMBER: _builtins.int
     match_index: _builtins.int
     """Last index that is known to be on its disk."""
     last_contact_ms: _builtins.int
     """Milliseconds since it answered."""
+    cannot_write: _builtins.bool
+    """Whether it cannot append to its log, because its disk is full. A server before version 0.3 does not tell."""
     @_builtins.property
     def id(self) -> _raft_pb2.PeerId:
         """The member."""
@@ -903,10 +906,11 @@ class MemberProgress(_message.Message):
         id: _raft_pb2.PeerId | None = ...,
         match_index: _builtins.int = ...,
         last_contact_ms: _builtins.int = ...,
+        cannot_write: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["id", b"id"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "last_contact_ms", b"last_contact_ms", "match_index", b"match_index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_write", b"cannot_write", "id", b"id", "last_contact_ms", b"last_contact_ms", "match_index", b"match_index"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

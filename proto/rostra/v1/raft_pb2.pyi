@@ -421,6 +421,7 @@ class AppendResponse(_message.Message):
     VOTE_PROMISE_MS_FIELD_NUMBER: _builtins.int
     COMMAND_LEVEL_FIELD_NUMBER: _builtins.int
     GRANT_REQUESTED_US_FIELD_NUMBER: _builtins.int
+    CANNOT_WRITE_FIELD_NUMBER: _builtins.int
     success: _builtins.bool
     """Whether the previous entry matched and the new entries are on disk."""
     match_index: _builtins.int
@@ -435,6 +436,8 @@ class AppendResponse(_message.Message):
     """Highest level of commands that the sender understands; 0 means 1."""
     grant_requested_us: _builtins.int
     """Time of this answer in microseconds of the sender's own clock, if the sender wants a read grant; otherwise 0."""
+    cannot_write: _builtins.bool
+    """Whether the sender cannot append to its log, because its disk is full."""
     def __init__(
         self,
         *,
@@ -445,10 +448,11 @@ class AppendResponse(_message.Message):
         vote_promise_ms: _builtins.int = ...,
         command_level: _builtins.int = ...,
         grant_requested_us: _builtins.int = ...,
+        cannot_write: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["command_level", b"command_level", "conflict_term", b"conflict_term", "grant_requested_us", b"grant_requested_us", "match_index", b"match_index", "round", b"round", "success", b"success", "vote_promise_ms", b"vote_promise_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_write", b"cannot_write", "command_level", b"command_level", "conflict_term", b"conflict_term", "grant_requested_us", b"grant_requested_us", "match_index", b"match_index", "round", b"round", "success", b"success", "vote_promise_ms", b"vote_promise_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

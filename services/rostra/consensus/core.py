@@ -103,6 +103,8 @@ class Core:
         self.leader_contact_at = -math.inf
         self.dropped = 0
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
+        self.cannot_write = False
+        """Whether the disk is full. The driver sets it, and the answers to the leader tell it."""
 
         # A restarted server does not remember when it last promised not to vote, so it keeps the longest promise that it may have made. It
         # makes no longer promise before the length of that promise is on disk.
@@ -876,6 +878,7 @@ class Core:
             promise_s=promise_s,
             command_level=self.options.command_level,
             grant_requested=self._held_grant.request(now),
+            cannot_write=self.cannot_write,
         )
         waiting = self._acknowledgement
         if last_new == 0 or (last_new <= self.log.stable_index and self._is_term_durable()):
@@ -923,6 +926,7 @@ class Core:
                 conflict_term=term,
                 promise_s=promise_s,
                 command_level=self.options.command_level,
+                cannot_write=self.cannot_write,
             )
         )
 
@@ -1110,6 +1114,7 @@ class Core:
         if self.role is not Role.LEADER or progress is None or response.match_index > self.log.last_index + 1:
             return
         self._levels[response.sender] = response.command_level
+        progress.cannot_write = response.cannot_write
         progress.answered(response.round, now, self._send_times.sent_at(response.round), response.promise_s)
         if not response.success:
             if progress.conflicts(response.round):

@@ -158,6 +158,7 @@ class Consensus:
 
     def _on_full(self, error: StorageFull | None) -> None:
         self._full = error
+        self.core.cannot_write = error is not None
         self.state_machines.check_now()
         if error is None:
             log.info("disk has room again")
@@ -231,7 +232,7 @@ class Consensus:
         if now >= core.heartbeat_at:
             HEARTBEAT_DELAY.observe(now - core.heartbeat_at)
         core.tick(now)
-        self.state_machines.do_duties(now, disk_full=self._full is not None)
+        self.state_machines.do_duties(now)
         while (ready := core.ready(now)) is not None:
             self._perform(ready, now)
             if self._thread is not None and not ready.again:

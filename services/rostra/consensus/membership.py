@@ -36,10 +36,15 @@ class RaftMembership:
         ages = self._consensus.contact_ages_s()
         progress = [
             consensus_pb2.MemberProgress(
-                id=peer_to_proto(peer), match_index=each.match_index, last_contact_ms=round(ages.get(peer, 0.0) * 1000)
+                id=peer_to_proto(peer),
+                match_index=each.match_index,
+                last_contact_ms=round(ages.get(peer, 0.0) * 1000),
+                cannot_write=each.cannot_write,
             )
             for peer, each in core.progress.items()
         ]
+        if core.cannot_write and core.leader == core.id:
+            progress.append(consensus_pb2.MemberProgress(id=peer_to_proto(core.id), match_index=core.log.stable_index, cannot_write=True))
         return consensus_pb2.GetConfigurationResponse(
             index=core.history.latest_index,
             configuration=configuration_to_proto(core.configuration),

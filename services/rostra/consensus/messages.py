@@ -86,6 +86,7 @@ class AppendResponse(Header, frozen=True, tag=True):
 
     ``promise_s``: the sender grants no vote for this long after it received the request. ``command_level``: the newest command level that
     the sender understands. ``grant_requested``: the time of this answer by the sender's clock, if it wants a read grant; otherwise 0.
+    ``cannot_write``: the sender's disk is full.
     """
 
     round: int
@@ -95,6 +96,7 @@ class AppendResponse(Header, frozen=True, tag=True):
     promise_s: float = 0.0
     command_level: int = 1
     grant_requested: float = 0.0
+    cannot_write: bool = False
 
 
 class SnapshotInstalled(Header, frozen=True, tag=True):

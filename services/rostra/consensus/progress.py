@@ -36,6 +36,7 @@ class Progress:
         "acked_round",
         "answer_s",
         "append_took_s",
+        "cannot_write",
         "contact_at",
         "entries_sent",
         "heartbeat_took_s",
@@ -58,6 +59,8 @@ class Progress:
         self.snapshot_index = 0
         self.acked_round = 0
         self.contact_at = now
+        self.cannot_write = False
+        """Whether the peer's last answer said that its disk is full."""
         self.answer_s = math.inf
         """Smoothed response time. Infinity until the first response, and after a read round that the peer did not answer."""
         self.promised_until = -math.inf

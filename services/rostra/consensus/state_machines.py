@@ -87,14 +87,14 @@ class StateMachines(Attachments):
         """Has the next ``do_duties`` check everything, whenever the next check was due."""
         self._next_check_at = 0.0
 
-    def do_duties(self, now: float, *, disk_full: bool) -> None:
+    def do_duties(self, now: float) -> None:
         """Asks for a snapshot if the log has grown long. Hands over leadership if the disk is full, or if no primary is attached."""
         core = self.core
         if core.role is not Role.LEADER:
             self._primary_missing_since = now
         if now < self._next_check_at:
             return
-        if disk_full and self._hand_over("disk full: handing over leadership", now):
+        if core.cannot_write and self._hand_over("disk full: handing over leadership", now):
             return
         if self._primary is not None:
             self._next_check_at = now + self._limits.snapshot_interval_s

@@ -43,6 +43,7 @@ def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
                     vote_promise_ms=int(message.promise_s * 1000),
                     command_level=message.command_level,
                     grant_requested_us=int(message.grant_requested * 1e6),
+                    cannot_write=message.cannot_write,
                 )
             )
         case messages.VoteRequest():
@@ -152,6 +153,7 @@ def _append_response(head: Head, message: raft_pb2.RaftMessage) -> Message:
         promise_s=body.vote_promise_ms / 1000,
         command_level=body.command_level or 1,
         grant_requested=check_count(body.grant_requested_us) / 1e6,
+        cannot_write=body.cannot_write,
     )
 
 

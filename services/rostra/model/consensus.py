@@ -135,7 +135,8 @@ class Leadership(Struct, frozen=True):
 
 
 class RaftMember(Struct, frozen=True):
-    """A member of the configuration. ``match_index`` and ``last_contact_ms`` are None unless the leader was asked."""
+    """A member of the configuration. ``match_index`` and ``last_contact_ms`` are None unless the leader was asked.
+    ``cannot_write``: the leader knows that the member's disk is full, so that it cannot append to its log. It may be the leader's own."""
 
     node_id: str
     store_id: str
@@ -144,6 +145,7 @@ class RaftMember(Struct, frozen=True):
     voter: bool
     match_index: int | None = None
     last_contact_ms: int | None = None
+    cannot_write: bool = False
 
 
 class Configuration(Struct, frozen=True):

@@ -282,6 +282,7 @@ def configuration_to_proto(configuration: Configuration) -> consensus_pb2.GetCon
                 id=raft_pb2.PeerId(node_id=member.node_id, store_id=member.store_id),
                 match_index=member.match_index or 0,
                 last_contact_ms=member.last_contact_ms,
+                cannot_write=member.cannot_write,
             )
             for member in configuration.members
             if member.last_contact_ms is not None
@@ -340,6 +341,7 @@ def _member(member: raft_pb2.RaftMember, progress: consensus_pb2.MemberProgress 
         voter=member.suffrage == raft_pb2.SUFFRAGE_VOTER,
         match_index=None if progress is None else progress.match_index,
         last_contact_ms=None if progress is None else progress.last_contact_ms,
+        cannot_write=progress is not None and progress.cannot_write,
     )
 
 

@@ -13,14 +13,18 @@ import pytest
 from rostra.consensus.attachment import Attachment, Entries, Restore
 from rostra.consensus.disk_store import DiskStore
 from rostra.consensus.driver import Consensus, Leadership, Limits
+from rostra.consensus.membership import RaftMembership
 from rostra.consensus.messages import AppendRequest, Message
 from rostra.consensus.model import ChangeAction, EntryKind, Member, PeerId, ReadMode, SnapshotMeta, Suffrage
 from rostra.consensus.proposals import Outcome
 from rostra.consensus.ready import Options
 from rostra.consensus.snapshots import FileSnapshots, SnapshotStore
 from rostra.consensus.timing import Timing
+from rostra.consensus.wire import message_from_proto, message_to_proto
 from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, UnknownOutcome
 from rostra.model.consensus import Committed
+from rostra.role_clients.consensus import configuration_from_proto, configuration_to_proto
+from rostra.v1.consensus_pb2 import GetConfigurationRequest
 
 from .test_catalog_snapshots import until
 
@@ -83,7 +87,7 @@ class Link:
         self._network.sent.append((batch, can_wait))
         server = self._network.reach(self.own, peer)
         if server is not None:
-            asyncio.get_running_loop().call_soon(server.deliver, list(batch))
+            asyncio.get_running_loop().call_soon(server.deliver, [message_from_proto(message_to_proto(each)) for each in batch])
 
     async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
         server = self._network.reach(self.own, peer)
@@ -313,6 +317,30 @@ async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_the
         monkeypatch.setattr(full, "free_bytes", lambda: 1 << 40)
         assert await applied_commands(leader, after) == [b"before", b"after"]
         assert before < after
+
+
+async def cannot_write(leader: Consensus) -> set[str]:
+    """The nodes with a full disk, as a client of the leader learns them."""
+    answer = await RaftMembership(leader, None).get_configuration(GetConfigurationRequest())
+    passed_on = configuration_from_proto(configuration_to_proto(configuration_from_proto(answer)))
+    return {member.node_id for member in passed_on.members if member.cannot_write}
+
+
+async def test_the_leader_knows_whose_disk_is_full(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.consensus.storage_thread.FULL_RETRY_S", 0.01)
+    async with cluster(tmp_path) as (network, servers):
+        leader = await leader_of(network)
+        follower = next(server for server in servers if server is not leader)
+        progress = leader.core.progress[follower.core.id]
+        with monkeypatch.context() as full:
+            full.setattr(follower._store._tree, "free_bytes", lambda: 0)
+            await leader.propose([b"a"])
+            await until(lambda: progress.cannot_write)
+            assert await cannot_write(leader) == {follower.core.id.node_id}
+        await until(lambda: not progress.cannot_write)
+        assert await cannot_write(leader) == set()
+        leader.core.cannot_write = True
+        assert await cannot_write(leader) == {leader.core.id.node_id}
 
 
 async def test_an_empty_server_joins_by_a_snapshot_and_becomes_a_voter(tmp_path: Path) -> None:
