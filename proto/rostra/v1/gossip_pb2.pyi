@@ -728,6 +728,53 @@ class ForceLeaveResponse(_message.Message):
 Global___ForceLeaveResponse: _TypeAlias = ForceLeaveResponse  # noqa: Y015
 
 @_typing.final
+class ReportMissingRequest(_message.Message):
+    """ReportMissingRequest has at most 512 members in each list. Only name, address and tags count. Known names are ignored."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOUGHT_FIELD_NUMBER: _builtins.int
+    FAILED_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def sought(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]:
+        """Members that may be alive. Gossip pings each once, and joins it if it answers to its name."""
+
+    @_builtins.property
+    def failed(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]:
+        """Members that were sought in vain. Gossip lists them as failed, with incarnation 0, and with port 0 unless it remembers the port."""
+
+    def __init__(
+        self,
+        *,
+        sought: _abc.Iterable[Global___Member] | None = ...,
+        failed: _abc.Iterable[Global___Member] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["failed", b"failed", "sought", b"sought"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportMissingRequest: _TypeAlias = ReportMissingRequest  # noqa: Y015
+
+@_typing.final
+class ReportMissingResponse(_message.Message):
+    """ReportMissingResponse is sent at once. Members that are found appear in WatchMembers."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReportMissingResponse: _TypeAlias = ReportMissingResponse  # noqa: Y015
+
+@_typing.final
 class SetTagsRequest(_message.Message):
     """SetTagsRequest changes tags."""
 

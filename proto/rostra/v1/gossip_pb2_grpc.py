@@ -66,6 +66,11 @@ class GossipServiceStub:
                 request_serializer=rostra_dot_v1_dot_gossip__pb2.ForceLeaveRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_gossip__pb2.ForceLeaveResponse.FromString,
                 _registered_method=True)
+        self.ReportMissing = channel.unary_unary(
+                '/rostra.v1.GossipService/ReportMissing',
+                request_serializer=rostra_dot_v1_dot_gossip__pb2.ReportMissingRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_gossip__pb2.ReportMissingResponse.FromString,
+                _registered_method=True)
         self.SetTags = channel.unary_unary(
                 '/rostra.v1.GossipService/SetTags',
                 request_serializer=rostra_dot_v1_dot_gossip__pb2.SetTagsRequest.SerializeToString,
@@ -141,7 +146,14 @@ class GossipServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ForceLeave(self, request, context):
-        """ForceLeave gives a failed member the status "left".
+        """ForceLeave gives a failed member the status "left". NOT_FOUND if neither this node nor a living server knows the name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReportMissing(self, request, context):
+        """ReportMissing names members of the LAN pool that the catalog has and gossip does not know, as after a restart of gossip.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -221,6 +233,11 @@ def add_GossipServiceServicer_to_server(servicer, server):
                     servicer.ForceLeave,
                     request_deserializer=rostra_dot_v1_dot_gossip__pb2.ForceLeaveRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_gossip__pb2.ForceLeaveResponse.SerializeToString,
+            ),
+            'ReportMissing': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReportMissing,
+                    request_deserializer=rostra_dot_v1_dot_gossip__pb2.ReportMissingRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_gossip__pb2.ReportMissingResponse.SerializeToString,
             ),
             'SetTags': grpc.unary_unary_rpc_method_handler(
                     servicer.SetTags,
@@ -417,6 +434,33 @@ class GossipService:
             '/rostra.v1.GossipService/ForceLeave',
             rostra_dot_v1_dot_gossip__pb2.ForceLeaveRequest.SerializeToString,
             rostra_dot_v1_dot_gossip__pb2.ForceLeaveResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReportMissing(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.GossipService/ReportMissing',
+            rostra_dot_v1_dot_gossip__pb2.ReportMissingRequest.SerializeToString,
+            rostra_dot_v1_dot_gossip__pb2.ReportMissingResponse.FromString,
             options,
             channel_credentials,
             insecure,

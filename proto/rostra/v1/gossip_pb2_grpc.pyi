@@ -50,7 +50,9 @@ class GossipServiceStub:
     Leave: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.LeaveRequest, _gossip_pb2.LeaveResponse]
     """Leave tells the pool that this node leaves, waits until the message has spread, and returns. Gossip then stops."""
     ForceLeave: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ForceLeaveRequest, _gossip_pb2.ForceLeaveResponse]
-    """ForceLeave gives a failed member the status "left"."""
+    """ForceLeave gives a failed member the status "left". NOT_FOUND if neither this node nor a living server knows the name."""
+    ReportMissing: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ReportMissingRequest, _gossip_pb2.ReportMissingResponse]
+    """ReportMissing names members of the LAN pool that the catalog has and gossip does not know, as after a restart of gossip."""
     SetTags: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SetTagsRequest, _gossip_pb2.SetTagsResponse]
     """SetTags changes this member's tags in the pool."""
     SendUserEvent: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SendUserEventRequest, _gossip_pb2.SendUserEventResponse]
@@ -86,7 +88,9 @@ class GossipServiceAsyncStub(GossipServiceStub):
     Leave: _aio.UnaryUnaryMultiCallable[_gossip_pb2.LeaveRequest, _gossip_pb2.LeaveResponse]  # type: ignore[assignment]
     """Leave tells the pool that this node leaves, waits until the message has spread, and returns. Gossip then stops."""
     ForceLeave: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ForceLeaveRequest, _gossip_pb2.ForceLeaveResponse]  # type: ignore[assignment]
-    """ForceLeave gives a failed member the status "left"."""
+    """ForceLeave gives a failed member the status "left". NOT_FOUND if neither this node nor a living server knows the name."""
+    ReportMissing: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ReportMissingRequest, _gossip_pb2.ReportMissingResponse]  # type: ignore[assignment]
+    """ReportMissing names members of the LAN pool that the catalog has and gossip does not know, as after a restart of gossip."""
     SetTags: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SetTagsRequest, _gossip_pb2.SetTagsResponse]  # type: ignore[assignment]
     """SetTags changes this member's tags in the pool."""
     SendUserEvent: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SendUserEventRequest, _gossip_pb2.SendUserEventResponse]  # type: ignore[assignment]
@@ -155,7 +159,15 @@ class GossipServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _gossip_pb2.ForceLeaveRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_gossip_pb2.ForceLeaveResponse, _abc.Awaitable[_gossip_pb2.ForceLeaveResponse]]:
-        """ForceLeave gives a failed member the status "left"."""
+        """ForceLeave gives a failed member the status "left". NOT_FOUND if neither this node nor a living server knows the name."""
+
+    @_abc_1.abstractmethod
+    def ReportMissing(
+        self,
+        request: _gossip_pb2.ReportMissingRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_gossip_pb2.ReportMissingResponse, _abc.Awaitable[_gossip_pb2.ReportMissingResponse]]:
+        """ReportMissing names members of the LAN pool that the catalog has and gossip does not know, as after a restart of gossip."""
 
     @_abc_1.abstractmethod
     def SetTags(

@@ -8,6 +8,15 @@ from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.serf_messages import ConflictResponse, decode_query_payload
 
 
+def known_member(payload: bytes) -> ConflictResponse | None:
+    """The member in a response to a conflict query. None if the responder knows no member of that name."""
+    try:
+        response = decode_query_payload(payload)
+    except WireError:
+        return None
+    return response if isinstance(response, ConflictResponse) else None
+
+
 class NameVote:
     """Counts the responses to one conflict query. Without any response, the vote is lost, as in Serf."""
 
@@ -19,11 +28,8 @@ class NameVote:
 
     def count(self, payload: bytes) -> None:
         self.responses += 1
-        try:
-            response = decode_query_payload(payload)
-        except WireError:  # the responder knows no member of that name
-            return
-        if isinstance(response, ConflictResponse) and Address(response.ip, response.port).endpoint == self._own_address.endpoint:
+        response = known_member(payload)
+        if response is not None and Address(response.ip, response.port).endpoint == self._own_address.endpoint:
             self.votes += 1
 
     @property

@@ -10,10 +10,11 @@ import math
 import random
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from typing import assert_never
+from typing import Final, assert_never
 
 from msgspec import Struct
 
+from rostra.errors import NotFound
 from rostra.gossip.address import Address
 from rostra.gossip.awareness import Awareness
 from rostra.gossip.broadcasts import BroadcastQueue
@@ -23,7 +24,7 @@ from rostra.gossip.dissemination import Dissemination, SerfQueues
 from rostra.gossip.effects import ExchangeDone, ExchangeKind, OpenStream, Output
 from rostra.gossip.membership import Admit, Membership, Node, NodeState, admit_all
 from rostra.gossip.merging import merge, size
-from rostra.gossip.probe import Acked, PingStream, ProbeOutput, Prober, Send, reply_address
+from rostra.gossip.probe import Acked, Found, PingStream, ProbeOutput, Prober, Send, reply_address
 from rostra.gossip.queries import QueryKey, QueryRequest
 from rostra.gossip.serf import SerfLayer
 from rostra.gossip.serf_members import FASTER_WHEN_CUT_OFF
@@ -49,6 +50,9 @@ from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.streams import encode_stream
 from rostra.gossip.wire.tags import encode_tags, same_id
 from rostra.gossip.work_queue import CooperativeTask, WorkQueue
+
+_JOINS_OF_FOUND_MAX: Final = 8
+"""Nodes that a search has found are not joined while this many joins are under way. One join often brings all the others."""
 
 
 class CoreConfig(Struct, frozen=True):
@@ -210,6 +214,9 @@ class Core:
                 self._probe_output([send], now)
             case Acked(node=node, payload=payload, round_trip_s=round_trip_s) if payload:
                 self.coordinates.observe(node.name, decode_coordinate(payload), round_trip_s)
+            case Found(address=address):
+                if sum(exchange.kind is ExchangeKind.JOIN for exchange in self._exchanges.values()) < _JOINS_OF_FOUND_MAX:
+                    self.join(address, now, ignore_old_events=False)
             case _:
                 pass
 
@@ -375,6 +382,17 @@ class Core:
         ``ignore_old_events``, user events that were sent before the join are not delivered."""
         return self._open(_Exchange(ExchangeKind.JOIN, address, ignore_old_events), self._state(join=True), now)
 
+    def search(self, name: str, address: Address) -> None:
+        """Pings a node that is not a member, and joins it if it answers. The ping has the name, so that a node of another pool that has
+        the address now is not joined."""
+        if self.serf.members.member(name) is None and address.is_usable and self._departure is None:
+            self._output.packets.append(self._dissemination.alone(address, self._prober.search(name, address)))
+
+    def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
+        """Lists an unknown member as failed. With port 0, nothing is sent to its address."""
+        self.serf.recall(name, address, tags, now)
+        self._forward_events(now)
+
     def leave(self, now: float) -> None:
         """Starts a graceful leave; ``LeaveProgress`` events report each step. A second call has no effect."""
         if self._departure is not None or self.is_finished:
@@ -387,11 +405,14 @@ class Core:
         self._output.events.append(self._departure.begin(self.serf.announce_leave(own, now), now))
         self._forward_events(now)
 
-    def force_leave(self, name: str, now: float, *, prune: bool) -> None:
+    def force_leave(self, name: str, now: float, *, prune: bool, known_elsewhere: bool = False) -> None:
         """Announces on behalf of a member that it leaves. A living member refutes this; for this member's own name, nothing is sent. With
-        ``prune``, a member that is gone has been removed when this returns."""
+        ``prune``, a member that is gone has been removed when this returns. Raises ``NotFound`` for an unknown name, unless it is
+        ``known_elsewhere``."""
         if name == self.config.name:
             return
+        if self.serf.members.member(name) is None and not known_elsewhere:
+            raise NotFound(f"there is no member named {name!r}")
         self.serf.announce_leave(name, now, prune=prune)
         self._forward_events(now)
         if self.serf.members.prune_at <= now:
@@ -422,7 +443,8 @@ class Core:
         for event in self.membership.take_events():
             self.serf.on_node_event(event, now)
         self._output.events += self.serf.take_events()
-        self._output.packets += [self._dissemination.alone(*direct) for direct in self.serf.take_direct_messages()]
+        for address, payload in self.serf.take_direct_messages():
+            self._output.packets.append(self._dissemination.alone(address, User(payload=payload)))
 
 
 def push_pull_scale(members: int) -> int:

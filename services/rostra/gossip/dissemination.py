@@ -12,7 +12,7 @@ from rostra.gossip.membership import Membership, Node, NodeState
 from rostra.gossip.timing import Timing
 from rostra.gossip.versions import CHECKSUM_PMAX
 from rostra.gossip.wire.envelope import Envelope
-from rostra.gossip.wire.messages import PacketMessage, User, encode_message
+from rostra.gossip.wire.messages import PacketMessage, encode_message
 from rostra.gossip.wire.packets import COMPOUND_HEADER_BYTES, COMPOUND_PART_BYTES, MAX_COMPOUND_PARTS, encode_packet
 
 
@@ -82,9 +82,9 @@ class Dissemination:
         space = self._space - sum(len(part) + COMPOUND_PART_BYTES for part in parts)
         return self._packet(address, parts + self._take(space, serf_members, MAX_COMPOUND_PARTS - len(parts)), node)
 
-    def alone(self, address: Address, payload: bytes) -> SendPacket:
-        """Packs a Serf message for one member, without broadcasts."""
-        return self._packet(address, [encode_message(User(payload=payload))], None)
+    def alone(self, address: Address, message: PacketMessage) -> SendPacket:
+        """Packs one message, without broadcasts."""
+        return self._packet(address, [encode_message(message)], None)
 
     @property
     def _space(self) -> int:

@@ -37,6 +37,7 @@ from rostra.gossip.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.timing import LAN, Timing
 from rostra.gossip.versions import OURS, Versions
+from rostra.gossip.wire import limits
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason
 from rostra.gossip.wire.serf_messages import KeyRequest, UserEvent, encode_serf
@@ -47,6 +48,8 @@ from rostra.model.members import Member, MemberChange, MemberStatus
 _log = logging.getLogger("rostra.gossip")
 
 _REPORT_REFUSALS_EVERY_S: Final = 60.0
+_REMEMBER_S: Final = 3600.0
+"""How long the address of a member of the last run is kept if nothing is heard of the member."""
 _FIRST_INCARNATION_MAX: Final = 1 << 31
 """Half of what the wire can express: refutations need higher ones."""
 
@@ -111,6 +114,8 @@ class Pool:
         self._sockets: tuple[socket.socket, socket.socket] | None = None
         self._keys: tuple[bytes, ...] = ()
         self._known = KnownPeers()
+        self._unheard: dict[str, str] = {}
+        """The members of the last run that this run has not heard of: host:port by name."""
         self._running: tuple[Core, Driver] | None = None
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
@@ -151,6 +156,7 @@ class Pool:
                 tasks.create_task(self._find_the_pool(), name=f"gossip {self.config.pool}: join")
                 tasks.create_task(self._report_refusals(), name=f"gossip {self.config.pool}: refusals")
                 tasks.create_task(self._persistence.save_peers_on_change(), name=f"gossip {self.config.pool}: known peers")
+                tasks.create_task(self._forget_unheard(), name=f"gossip {self.config.pool}: members of the last run")
                 raise await self._name_lost
         finally:
             self.ready.clear()
@@ -164,7 +170,7 @@ class Pool:
         address = Address.parse(config.advertise_host or bound.host, config.advertise_port or bound.port)
         if not address.is_usable:
             raise ConfigError([f"advertise: other members cannot send to {address.host}; set an address that they can reach"])
-        self._known = known
+        self._known, self._unheard = known, dict(known.members)
         envelope = Envelope(
             entropy=os.urandom,
             keyring=Keyring(self._keys) if self._keys else None,
@@ -269,9 +275,21 @@ class Pool:
         await self._left.wait()
         await self._persistence.save_peers()
 
-    def force_leave(self, name: str, *, prune: bool = False) -> None:
-        """Marks a failed member as left; with ``prune``, also removes its record. A living member refutes this."""
-        self._driver.command(lambda now: self._core.force_leave(name, now, prune=prune))
+    def force_leave(self, name: str, *, prune: bool = False, known_elsewhere: bool = False) -> None:
+        """Marks a failed member as left; with ``prune``, also removes its record. A living member refutes this. Raises ``NotFound`` for an
+        unknown name, unless it is ``known_elsewhere``."""
+        self._driver.command(lambda now: self._core.force_leave(name, now, prune=prune, known_elsewhere=known_elsewhere))
+
+    def search(self, name: str, host: str) -> None:
+        """Joins the node of this name if it answers a ping at ``host``: on its port of the last run, or else on this member's port."""
+        if _is_member_name(name):
+            self._driver.command(lambda _: self._core.search(name, self._last_address(name, host, self.address.port)))
+
+    def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
+        """Lists an unknown member as failed. It is tried again only if it was a member at ``host`` in the last run: a restored backup can
+        have the nodes of another pool, which must not merge with this one."""
+        if _is_member_name(name):
+            self._driver.command(lambda now: self._core.recall(name, self._last_address(name, host, 0), tags, now))
 
     def set_tags(self, tags: Mapping[str, str]) -> None:
         self._driver.command(lambda now: self._core.set_tags(tags, now))
@@ -328,7 +346,20 @@ class Pool:
 
     @property
     def _has_others(self) -> bool:
-        return len(self._core.serf.members) > 1
+        return self._core.serf.members.has_others
+
+    def _last_address(self, name: str, host: str, default_port: int) -> Address:
+        """``host`` with the port that the member had there in the last run. The unspecified address if ``host`` is no IP address."""
+        last_host, _, port = self._unheard.get(name, "").rpartition(":")
+        try:
+            address = Address.parse(host, default_port)
+            return Address(address.ip, int(port)) if last_host.strip("[]") == address.host and 0 < int(port) < 65536 else address
+        except ValueError:
+            return Address(bytes(4), 0)
+
+    async def _forget_unheard(self) -> None:
+        await asyncio.sleep(_REMEMBER_S)
+        self._unheard.clear()
 
     async def _find_the_pool(self) -> None:
         config, known = self.config, self._known
@@ -342,13 +373,15 @@ class Pool:
     def _known_peers(self) -> KnownPeers:
         members = self._core.serf.members
         own = self.config.name
-        alive = [host_port(m.address, m.port) for m in self.members() if m.status is MemberStatus.ALIVE and m.name != own]
+        others = [m for m in self.members() if m.status in (MemberStatus.ALIVE, MemberStatus.FAILED) and m.name != own and m.port]
+        alive = [host_port(m.address, m.port) for m in others if m.status is MemberStatus.ALIVE]
         return KnownPeers(
             addresses=tuple(alive) if self.is_settled else tuple(dict.fromkeys((*alive, *self._known.addresses))),
             member_time=members.clock.time,
             event_time=self._core.serf.events.clock.time,
             query_time=self._core.serf.queries.clock.time,
             has_left=self._left.is_set(),
+            members=self._unheard | {m.name: host_port(m.address, m.port) for m in others},
         )
 
     async def _report_refusals(self) -> None:
@@ -369,6 +402,7 @@ class Pool:
             self._log.write(event, now)
             match event:
                 case MemberChange():
+                    self._unheard.pop(event.member.name, None)
                     self._changes.publish(event)
                     self._persistence.on_change()
                 case UserEvent():
@@ -409,6 +443,11 @@ class Pool:
         if self._running is None:
             raise NotReady(f"the {self.config.pool.upper()} pool is not running")
         return self._running[1]
+
+
+def _is_member_name(name: str) -> bool:
+    """Whether the wire format can carry this name. The catalog accepts longer ones."""
+    return 0 < len(name.encode()) <= limits.NAME_BYTES
 
 
 def _first_incarnation(unix_time_s: float) -> int:

@@ -18,6 +18,7 @@ from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import Ack, IndirectPing, Nack, PacketMessage, Ping, Suspect
 
 _RELAYS_MAX: Final = 1024
+_SEARCHES_MAX: Final = 1024
 _SEQUENCES: Final = 2**32
 
 
@@ -45,6 +46,12 @@ class Acked(NamedTuple):
     node: Node
     payload: bytes
     round_trip_s: float
+
+
+class Found(NamedTuple):
+    """A node that is not a member has answered a ``search`` at this address."""
+
+    address: Address
 
 
 class _Round(Struct):
@@ -79,6 +86,7 @@ class Prober(Struct):
     _sequence: int = 0
     _round: _Round | None = None
     _relays: dict[int, _Relay] = field(default_factory=dict)
+    _searches: dict[int, Address] = field(default_factory=dict)
 
     @property
     def deadline(self) -> float:
@@ -100,8 +108,19 @@ class Prober(Struct):
                 outputs.append(self._begin(target, now))
         return outputs
 
-    def on_ack(self, message: Ack, now: float) -> Acked | Send:
-        """Ends the current probe, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late or replayed."""
+    def search(self, name: str, address: Address) -> Ping:
+        """Returns the ping for a node that is not a member. Only a node of that name answers it. The oldest searches are forgotten."""
+        if len(self._searches) >= _SEARCHES_MAX:
+            del self._searches[next(iter(self._searches))]
+        ping = self._ping(name)
+        self._searches[ping.sequence] = address
+        return ping
+
+    def on_ack(self, message: Ack, now: float) -> Acked | Found | Send:
+        """Ends the current probe or a search, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late or
+        replayed."""
+        if (address := self._searches.pop(message.sequence, None)) is not None:
+            return Found(address)
         if (relay := self._relays.pop(message.sequence, None)) is not None:
             return Send(relay.requester, (Ack(sequence=relay.sequence),))
         if (current := self._round) is None or current.sequence != message.sequence:

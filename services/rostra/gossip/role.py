@@ -10,7 +10,7 @@ from typing import Final
 
 from rostra.errors import NotFound
 from rostra.gossip.pool import Pool, PoolConfig
-from rostra.gossip.servers import flood_join, report_servers
+from rostra.gossip.servers import flood_join, is_known_to_servers, report_servers
 from rostra.gossip.servicer import GossipServicer
 from rostra.model.identity import Identity
 from rostra.telemetry.metrics import expose_stats
@@ -92,9 +92,16 @@ class GossipRole:
         if LAN in pools and self._ends_with_leave:
             asyncio.get_running_loop().call_later(0.2, self._left.set)
 
-    def force_leave(self, pool: str, name: str, *, prune: bool) -> None:
-        """Marks a failed member as left. A server is in both pools, so a force-leave in the LAN pool also applies to the WAN pool."""
-        self.pools[pool].force_leave(name, prune=prune)
+    async def force_leave(self, pool: str, name: str, *, prune: bool) -> None:
+        """Marks a failed member as left. A server is in both pools, so a force-leave in the LAN pool also applies to the WAN pool.
+
+        A node that started after the failure does not know the member. It asks the servers, which know every node of the catalog."""
+        try:
+            self.pools[pool].force_leave(name, prune=prune)
+        except NotFound:
+            if pool != LAN or not await is_known_to_servers(self.pools[LAN], name):
+                raise
+            self.pools[LAN].force_leave(name, prune=prune, known_elsewhere=True)
         if pool == LAN and WAN in self.pools:
             try:
                 self.pools[WAN].force_leave(f"{name}.{self.identity.datacenter}", prune=prune)

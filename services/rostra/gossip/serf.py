@@ -7,11 +7,12 @@ from __future__ import annotations
 
 import random
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final, TypeAlias, assert_never
 
 from msgspec import Struct
 
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import BadRequest
 from rostra.gossip.address import Address
 from rostra.gossip.conflict import NameVote
 from rostra.gossip.dissemination import SerfQueues
@@ -271,13 +272,15 @@ class SerfLayer:
 
     def announce_leave(self, name: str, now: float, *, prune: bool = False) -> int:
         """Broadcasts that a member leaves. Returns the number of the broadcast in the queue of intents."""
-        if self.members.member(name) is None:
-            raise NotFound(f"there is no member named {name!r}")
         intent = LeaveIntent(ltime=self.members.clock.time, node=name, prune=prune)
         self.members.clock.increment()
         self.members.on_leave_intent(intent, now)
         self._events += self.members.take_changes()
         return self._broadcast_intent(encode_serf(intent))
+
+    def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
+        self.members.recall(name, address, tags, now)
+        self._events += self.members.take_changes()
 
     def tick(self, now: float) -> None:
         for closed in self.queries.expire(now):

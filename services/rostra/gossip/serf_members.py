@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from itertools import islice
 from typing import Final
 
@@ -26,12 +26,15 @@ from rostra.gossip.wire import limits
 from rostra.gossip.wire.serf_messages import JoinIntent, LeaveIntent, encode_status_ltime
 from rostra.gossip.wire.tags import decode_tags
 from rostra.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.model.servers import ROLE_TAG, SERVER_ROLE
 
 RECONNECT_TIMEOUT_TAG: Final = "rc_tm"
 """Consul's tag for a member's own reconnect timeout. The value is a duration in Go's format."""
 
 FASTER_WHEN_CUT_OFF: Final = 10
 """How much more often a member that was cut off tries to reconnect than ``reconnect_interval_s`` says."""
+_TRIES_PER_SERVER: Final = 3
+"""How many members of a pool without servers try each failed server in one round, on average."""
 _RECENT_INTENTS_MAX: Final = 16_384
 
 _FORGOTTEN_AT_ONCE: Final = 1024
@@ -111,6 +114,11 @@ class SerfMembers:
         return len(self._records) - len(self._not_alive)
 
     @property
+    def has_others(self) -> bool:
+        """Whether another member was heard of, in any status. Recalled members do not count."""
+        return any(name != self._local_name and not record.member.is_recalled for name, record in self._records.items())
+
+    @property
     def prune_at(self) -> float:
         """The time at which the next member is due to be pruned; infinity if there is none."""
         return min((when for name, when in self._prune_after.items() if self._is_gone(name)), default=math.inf)
@@ -156,6 +164,16 @@ class SerfMembers:
             self._put(node, MemberStatus.LEFT, known.member.status_ltime, since, MemberChangeKind.LEFT)
         elif not has_failed:
             self._put(node, MemberStatus.FAILED, known.member.status_ltime, since, MemberChangeKind.FAILED)
+
+    def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
+        """Records an unknown member as failed, or as left if its last intent says so. From now on it is treated like any such member: it
+        can return, be forced to leave, and is removed in the end. Push-pulls do not pass on members that failed long ago, so a member that
+        started later knows them only in this way."""
+        if name in self._records or len(self._records) >= limits.MEMBERS:
+            return
+        intent = self._recent_intents.pop(name, _RecentIntent(0, False, now))
+        status, kind = (MemberStatus.LEFT, MemberChangeKind.LEFT) if intent.leaves else (MemberStatus.FAILED, MemberChangeKind.FAILED)
+        self._keep(_Record(Member(name, address.host, address.port, tags, status, 0, intent.ltime), address, now), kind)
 
     # Intents
 
@@ -223,12 +241,20 @@ class SerfMembers:
 
     def choose_failed(self) -> Address | None:
         """Returns a failed member to reconnect to, or None. The probability limits the number of attempts in the whole pool. If at least
-        half of all members seem to have failed, it is more likely that this one was cut off: then it tries each time."""
-        failed = [record for record in self._not_alive.values() if record.member.status is MemberStatus.FAILED]
+        half of all members seem to have failed, it is more likely that this one was cut off: then it tries each time. While no
+        server is alive, the failed servers come first, so that a server is found within seconds of its return."""
+        failed = [each for each in self._not_alive.values() if each.member.status is MemberStatus.FAILED and each.address.is_usable]
+        servers = [record for record in failed if _is_server(record)]
+        if servers and not self._has_living_server and self._rng.random() * self.alive_count < _TRIES_PER_SERVER * len(servers):
+            return self._rng.choice(servers).address
         is_cut_off = len(failed) >= self.alive_count
         if not failed or (not is_cut_off and self._rng.random() >= len(failed) / self.alive_count / FASTER_WHEN_CUT_OFF):
             return None
         return self._rng.choice(failed).address
+
+    @property
+    def _has_living_server(self) -> bool:
+        return any(_is_server(record) and record.member.status is MemberStatus.ALIVE for record in self._records.values())
 
     # Records
 
@@ -300,3 +326,7 @@ class SerfMembers:
         self._not_alive.pop(record.member.name, None)
         self._prune_after.pop(record.member.name, None)
         self._changes.append(MemberChange(MemberChangeKind.REAPED, record.member))
+
+
+def _is_server(record: _Record) -> bool:
+    return record.member.tags.get(ROLE_TAG) == SERVER_ROLE

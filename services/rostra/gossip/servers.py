@@ -1,4 +1,4 @@
-"""Finds the servers among the members: logs them, and joins those of the LAN pool to the WAN pool (gossip-wire section 16.1).
+"""Finds the servers among the members: logs them, asks them for a member, and joins them to the WAN pool (gossip-wire section 16.1).
 
 Only members with rostra's tags count as servers. A Consul server in the pool is treated like any other member.
 """
@@ -13,15 +13,21 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.errors import Resync
+from rostra.gossip.conflict import known_member
 from rostra.gossip.feed import FeedSubscription
 from rostra.gossip.pool import Pool
+from rostra.gossip.queries import QueryAnswered, QueryRequest
+from rostra.gossip.query_responses import CONFLICT_QUERY
+from rostra.gossip.wire import limits
+from rostra.gossip.wire.filters import TagFilter
 from rostra.model.addresses import host_port
 from rostra.model.members import Member, MemberChange, MemberStatus
-from rostra.model.servers import is_server, server_address
+from rostra.model.servers import ROLE_TAG, SERVER_ROLE, is_server, server_address
 
 log = logging.getLogger("rostra.gossip")
 
 _FLOOD_INTERVAL_S: Final = 60.0
+_ASK_SERVERS_S: Final = 2.0
 _WAN_PORT_TAG: Final = "wan_join_port"
 
 
@@ -48,6 +54,22 @@ def _report(pool: str, member: Member, known: set[str]) -> None:
         known.add(member.name)
         where = {"server": member.name, "address": server_address(member), "datacenter": datacenter}
         log.info("adding %s server", pool.upper(), extra=where)
+
+
+async def is_known_to_servers(pool: Pool, name: str) -> bool:
+    """Whether another living server has a member of this name. Serf's query for name conflicts asks exactly this."""
+    servers = (member for member in pool.members() if member.status is MemberStatus.ALIVE and member.tags.get(ROLE_TAG) == SERVER_ROLE)
+    silent = {server.name for server in servers} - {pool.name}
+    if not silent or len(name.encode()) > limits.NAME_BYTES:
+        return False
+    only_servers = TagFilter(tag=ROLE_TAG, expression=f"^{SERVER_ROLE}$")
+    async for answer in pool.query(QueryRequest(CONFLICT_QUERY, name.encode(), (only_servers,), timeout_s=_ASK_SERVERS_S)):
+        if isinstance(answer, QueryAnswered) and known_member(answer.payload) is not None:
+            return True
+        silent.discard(answer.responder)
+        if not silent:
+            break
+    return False
 
 
 async def flood_join(lan: Pool, wan: Pool, datacenter: str, rng: random.Random) -> None:

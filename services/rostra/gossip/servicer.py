@@ -16,7 +16,7 @@ from rostra.gossip.wire.boxes import KEY_SIZES
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.model.coordinates import Coordinate
 from rostra.model.identity import Identity
-from rostra.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.model.proto import coordinates_to_proto
 from rostra.rpc.hello import make_hello
 from rostra.rpc.pages import first_page
@@ -70,6 +70,10 @@ class GossipPool(Protocol):
 
     async def join(self, addresses: Sequence[str]) -> Sequence[JoinResult]: ...
 
+    def search(self, name: str, host: str) -> None: ...
+
+    def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
+
     def set_tags(self, tags: Mapping[str, str]) -> None: ...
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool = False) -> int: ...
@@ -99,7 +103,7 @@ class GossipBackend(Protocol):
 
     async def leave(self, pools: Sequence[str]) -> None: ...
 
-    def force_leave(self, pool: str, name: str, *, prune: bool) -> None: ...
+    async def force_leave(self, pool: str, name: str, *, prune: bool) -> None: ...
 
 
 class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
@@ -185,8 +189,19 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
     async def ForceLeave(self, request: gossip_pb2.ForceLeaveRequest, context: Any) -> gossip_pb2.ForceLeaveResponse:
         if not request.name:
             raise BadRequest("name is required", field="name")
-        self._gossip.force_leave(self._pool(request.pool)[0], request.name, prune=request.prune)
+        await self._gossip.force_leave(self._pool(request.pool)[0], request.name, prune=request.prune)
         return gossip_pb2.ForceLeaveResponse()
+
+    async def ReportMissing(self, request: gossip_pb2.ReportMissingRequest, context: Any) -> gossip_pb2.ReportMissingResponse:
+        for field, members in (("sought", request.sought), ("failed", request.failed)):
+            if len(members) > MAX_MISSING:
+                raise BadRequest(f"{field}: at most {MAX_MISSING} members", field=field)
+        _, pool = self._pool(gossip_pb2.POOL_LAN)
+        async for member in _in_turns(request.sought):
+            pool.search(member.name, member.address)
+        async for member in _in_turns(request.failed):
+            pool.recall(member.name, member.address, dict(member.tags))
+        return gossip_pb2.ReportMissingResponse()
 
     async def SetTags(self, request: gossip_pb2.SetTagsRequest, context: Any) -> gossip_pb2.SetTagsResponse:
         names = list(self._gossip.pools) if request.pool == gossip_pb2.POOL_UNSPECIFIED else [self._pool(request.pool)[0]]
@@ -247,6 +262,13 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         if name not in self._gossip.pools:
             raise BadRequest("pool: a client is not in the WAN pool", field="pool")
         return name, self._gossip.pools[name]
+
+
+async def _in_turns(members: Sequence[gossip_pb2.Member]) -> AsyncIterator[gossip_pb2.Member]:
+    """Lets other tasks run after each member, so that the answers to many pings are read before the socket's buffer is full."""
+    for member in members:
+        yield member
+        await asyncio.sleep(0)
 
 
 def _relay_factor(number: int) -> int:

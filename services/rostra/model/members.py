@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Mapping
+from typing import Final
 
 from msgspec import Struct
+
+MAX_MISSING: Final = 512
+"""Most members in each list of ``GossipService.ReportMissing``."""
 
 
 class MemberStatus(enum.Enum):
@@ -37,6 +41,11 @@ class Member(Struct, frozen=True):
     dmin: int = 2
     dmax: int = 5
     dcur: int = 4
+
+    @property
+    def is_recalled(self) -> bool:
+        """Whether gossip knows this member only from the catalog, and has not heard from it since it started."""
+        return self.incarnation == 0
 
 
 class MemberChangeKind(enum.Enum):
