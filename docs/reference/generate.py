@@ -23,7 +23,7 @@ from prometheus_client.metrics import MetricWrapperBase
 
 import rostra
 from rostra.agent.doors import PUBLIC_SERVICES
-from rostra.catalog.metrics import STATE_MACHINE
+from rostra.catalog.metrics import AUTOPILOT, STATE_MACHINE
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
@@ -226,7 +226,7 @@ def metrics() -> Page:
         "`consul.raft.commitTime`. Times are in milliseconds here, with quantiles of the last minute, as Consul has them."
     )
     rows = []
-    for metrics_ in (RAFT, RUNTIME, STATE_MACHINE):
+    for metrics_ in (AUTOPILOT, RAFT, RUNTIME, STATE_MACHINE):
         for name, (kind, what) in metrics_.described.items():
             rows.append((code(prometheus_name(name)), kind.value, code(PEER) if name in metrics_.by_peer else "", cell(what)))
     yield table(("metric", "type", "labels", "what it measures"), sorted(rows))

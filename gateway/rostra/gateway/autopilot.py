@@ -87,7 +87,7 @@ class HealthRecord(Struct, rename="pascal"):
 
 
 class StateServerRecord(Struct, rename="pascal"):
-    """One server in ``/state``."""
+    """One server in ``/state``. ``Reason`` is rostra's own: it says why the server is not healthy."""
 
     id: str = field(name="ID")
     name: str
@@ -102,6 +102,7 @@ class StateServerRecord(Struct, rename="pascal"):
     read_replica: bool
     status: str
     node_type: str
+    reason: str
     meta: dict[str, str] | None = None
 
 
@@ -238,6 +239,7 @@ def _state_server(server: AutopilotServer) -> StateServerRecord:
         read_replica=False,
         status="leader" if server.leader else "voter" if server.voter else "non-voter",
         node_type="voter",
+        reason=server.reason,
     )
 
 

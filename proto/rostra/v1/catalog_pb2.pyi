@@ -991,6 +991,7 @@ class AutopilotServer(_message.Message):
     LAST_INDEX_FIELD_NUMBER: _builtins.int
     HEALTHY_FIELD_NUMBER: _builtins.int
     STABLE_SINCE_NS_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Node ID."""
     name: _builtins.str
@@ -998,7 +999,7 @@ class AutopilotServer(_message.Message):
     address: _builtins.str
     """HOST:PORT of its port 8300."""
     serf_status: _builtins.str
-    """Status in gossip: "alive", "leaving", "left" or "failed"; "none" if gossip does not know the server."""
+    """Status in gossip: "alive", "leaving", "left" or "failed"; "none" if gossip does not know the server, or does not answer."""
     version: _builtins.str
     """Its version."""
     leader: _builtins.bool
@@ -1008,13 +1009,15 @@ class AutopilotServer(_message.Message):
     last_contact_ms: _builtins.int
     """Milliseconds since the leader heard from it; absent: never."""
     last_term: _builtins.int
-    """Term of the leader."""
+    """Term of the leader; 0 if the leader has not heard from it."""
     last_index: _builtins.int
     """Last log entry that it is known to have."""
     healthy: _builtins.bool
     """Whether it is healthy."""
     stable_since_ns: _builtins.int
     """When healthy last changed, in nanoseconds since 1970; 0: not known."""
+    reason: _builtins.str
+    """Why it is not healthy, for a person; empty if it is healthy, or if the leader is older than version 0.3."""
     def __init__(
         self,
         *,
@@ -1030,10 +1033,11 @@ class AutopilotServer(_message.Message):
         last_index: _builtins.int = ...,
         healthy: _builtins.bool = ...,
         stable_since_ns: _builtins.int = ...,
+        reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_last_contact_ms", b"_last_contact_ms", "last_contact_ms", b"last_contact_ms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_contact_ms", b"_last_contact_ms", "address", b"address", "healthy", b"healthy", "id", b"id", "last_contact_ms", b"last_contact_ms", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "name", b"name", "serf_status", b"serf_status", "stable_since_ns", b"stable_since_ns", "version", b"version", "voter", b"voter"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last_contact_ms", b"_last_contact_ms", "address", b"address", "healthy", b"healthy", "id", b"id", "last_contact_ms", b"last_contact_ms", "last_index", b"last_index", "last_term", b"last_term", "leader", b"leader", "name", b"name", "reason", b"reason", "serf_status", b"serf_status", "stable_since_ns", b"stable_since_ns", "version", b"version", "voter", b"voter"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__last_contact_ms: _TypeAlias = _typing.Literal["last_contact_ms"]  # noqa: Y015
     _WhichOneofArgType__last_contact_ms: _TypeAlias = _typing.Literal["_last_contact_ms", b"_last_contact_ms"]  # noqa: Y015

@@ -759,7 +759,7 @@ Global___ReportMissingRequest: _TypeAlias = ReportMissingRequest  # noqa: Y015
 
 @_typing.final
 class ReportMissingResponse(_message.Message):
-    """ReportMissingResponse is sent at once. Members that are found appear in WatchMembers."""
+    """ReportMissingResponse says that the pings are sent. Members that are found appear in WatchMembers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -70,6 +70,8 @@ Work of the leader's catalog:
 ``member_tracker``      the LAN members, as gossip reports them
 ``reconcile``           compares members with the catalog; returns the commands that are missing; pure
 ``leader_loop``         proposes these commands while this server leads
+``missing_nodes``       has gossip look for the nodes that it does not show alive; ``absences`` says when they count as failed, pure
+``succession``          hands over the leadership while gossip does not answer
 ``autopilot``           keeps the Raft members equal to the servers in gossip; with ``server_health``
 ``autopilot_client``    asks the leader for the state of the servers
 ``session_expiry``      ends sessions that are not renewed; ``session_timers`` says when, pure

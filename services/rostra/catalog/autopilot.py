@@ -1,7 +1,8 @@
 """Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/servers.md).
 
 - A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter.
-- A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed.
+- A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
+  counts as failed when its time for rejoining is over (``absences``).
 - A failed server may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
 - A node that returns with another store (a wiped disk) is another member. The old member is removed when the new one is ready to vote.
 
@@ -20,6 +21,10 @@ from typing import Final, Protocol, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog import metrics
+from rostra.catalog.absences import Absences
+from rostra.catalog.leadership import LeadershipWatch
+from rostra.catalog.member_tracker import MemberTracker
 from rostra.catalog.server_health import Observation, ServerHealth
 from rostra.errors import NotLeader, RostraError
 from rostra.model.autopilot import AutopilotConfiguration, AutopilotState
@@ -71,10 +76,10 @@ def store_of(member: RaftMember) -> Store:
 class Situation(Struct, frozen=True):
     """The facts for one decision.
 
-    ``servers`` has gossip's servers of this datacenter by node ID, in any status. Servers that gossip has forgotten have their last status,
-    so absence is never a reason for a removal. ``stable_since`` says since when each member has been alive and in contact. ``leaving`` has
-    the nodes that removed themselves from Raft while gossip still shows them alive. ``settled``: gossip has had time to hear of every
-    member."""
+    ``servers`` has gossip's servers of this datacenter by node ID, in any status. Servers that gossip has reaped have their last status.
+    ``stable_since`` says since when each member has been alive and in contact. ``leaving`` has the nodes that removed themselves from Raft
+    while gossip still shows them alive. ``settled``: gossip has had time to hear of every member. ``overdue`` has the nodes that gossip
+    does not know, and whose time for rejoining is over."""
 
     configuration: Configuration
     servers: Mapping[str, Member]
@@ -83,6 +88,7 @@ class Situation(Struct, frozen=True):
     settled: bool
     last_index: int
     now: float
+    overdue: Collection[str] = ()
 
 
 def servers_by_id(servers: Collection[Member], configuration: Configuration) -> Mapping[str, Member]:
@@ -149,13 +155,13 @@ def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None
     voters = sum(member.voter for member in members)
     for member in members:
         server = seen.servers.get(member.node_id)
-        if server is None or member.node_id == seen.configuration.leader_id or not _lost(member):
+        if member.node_id == seen.configuration.leader_id or not _lost(member):
             continue
         remaining = voters - member.voter
-        if server.status is MemberStatus.LEFT and remaining >= 1:
+        if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
             return Change(ChangeKind.REMOVE, member, "it left")
-        failed = server.status is MemberStatus.FAILED and settings.cleanup_dead_servers
-        if failed and remaining >= max(settings.min_quorum, KEEP_VOTERS):
+        failed = member.node_id in seen.overdue if server is None else server.status is MemberStatus.FAILED
+        if failed and settings.cleanup_dead_servers and remaining >= max(settings.min_quorum, KEEP_VOTERS):
             return Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
     return None
 
@@ -206,10 +212,8 @@ class Autopilot:
         *,
         consensus: Consensus,
         datacenter: str,
-        members: Callable[[], tuple[Mapping[str, Member], bool]],
-        leads: Callable[[], bool],
-        term: Callable[[], int],
-        commit_index: Callable[[], int],
+        members: MemberTracker,
+        leadership: LeadershipWatch,
         settings: Callable[[], AutopilotConfiguration],
         heartbeat_s: float,
     ) -> None:
@@ -217,14 +221,13 @@ class Autopilot:
         self._consensus = consensus
         self._datacenter = datacenter
         self._members = members
-        self._leads = leads
-        self._term = term
-        self._commit_index = commit_index
+        self._leadership = leadership
         self._settings = settings
         self._heartbeat_s = heartbeat_s
         self._health = ServerHealth()
         self._stable_since: dict[Store, float] = {}
         self._departures = Departures()
+        self._absences: Absences[str] = Absences()
         self._told: set[str] = set()
 
     async def run(self) -> None:
@@ -238,37 +241,55 @@ class Autopilot:
 
     async def state(self) -> AutopilotState:
         """The configuration and the health of the servers. Raises ``NotLeader`` if this server does not lead."""
-        if not self._leads():
+        if not self._leadership.current.is_leader:
             raise NotLeader
         configuration = await self._consensus.get_configuration(timeout_s=1.0)
-        return self._report(configuration, self._servers(configuration)[0])
+        if not self._leadership.current.is_leader:
+            raise NotLeader
+        return self._report(configuration, servers_by_id(self._servers(), configuration))
 
-    def _servers(self, configuration: Configuration) -> tuple[Mapping[str, Member], bool]:
-        listed, settled = self._members()
-        return servers_by_id([member for member in listed.values() if is_server(member.tags, self._datacenter)], configuration), settled
+    def _servers(self) -> list[Member]:
+        return [member for member in self._members.ever_seen.values() if is_server(member.tags, self._datacenter)]
 
     def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:
-        seen = Observation(configuration, servers, self._term(), self._commit_index(), self._heartbeat_s, time.time_ns())
+        known, leadership = servers if self._members.is_current else None, self._leadership.current
+        seen = Observation(configuration, known, leadership.term, leadership.commit_index, self._heartbeat_s, time.time_ns())
         return self._health.report(seen, self._settings())
 
+    def _overdue(self, configuration: Configuration, listed: Collection[Member], now: float) -> Collection[str]:
+        """The nodes in Raft that gossip has not known for too long. Followers count too, for the time when they lead."""
+        if not self._members.is_current:
+            return ()
+        absent = {member.node_id for member in configuration.members} - {server.tags.get("id") for server in listed}
+        return self._absences.look(absent, now, has_leader=bool(configuration.leader_id), gossip_for_s=self._members.current_for_s)
+
     async def _look(self, now: float) -> None:
-        configuration = await self._consensus.get_configuration(timeout_s=1.0)
-        servers, settled = self._servers(configuration)
+        try:
+            configuration = await self._consensus.get_configuration(timeout_s=1.0)
+        except RostraError:
+            metrics.show_autopilot(None)
+            raise
+        listed = self._servers()
+        servers = servers_by_id(listed, configuration)
         leaving = self._departures.look(configuration, servers, now)
-        if not self._leads():
-            self._stable_since.clear()
+        overdue = self._overdue(configuration, listed, now)
+        leads = self._leadership.current.is_leader
+        metrics.show_autopilot(self._report(configuration, servers) if leads else None)
+        if not leads:
             self._health.forget()
+        if not leads or not self._members.is_current:
+            self._stable_since.clear()
             return
         self._follow(configuration, servers, now)
-        self._report(configuration, servers)
         seen = Situation(
             configuration=configuration,
             servers=servers,
             stable_since=self._stable_since,
             leaving=leaving,
-            settled=settled,
-            last_index=self._commit_index(),
+            settled=self._members.settled,
+            last_index=self._leadership.current.commit_index,
             now=now,
+            overdue=overdue,
         )
         change = decide(seen, self._settings())
         if change is None:

@@ -1,7 +1,8 @@
 """Keeps the catalog equal to the member list while this server leads (docs/architecture.md, "A member fails").
 
-A single change of a member is compared at once. Everything is compared when leadership begins, every minute, and when gossip sends a whole
-list. Each command is valid only in the term in which it was decided, so a former leader changes nothing.
+A single change of a member is compared at once. Everything is compared when leadership begins, every minute, when gossip sends a whole
+list, and when a missing node is overdue. Each command is valid only in the term in which it was decided, so a former leader changes
+nothing.
 """
 
 from __future__ import annotations
@@ -16,8 +17,9 @@ from rostra.catalog.command_writer import CommandWriter
 from rostra.catalog.driver import CatalogDriver
 from rostra.catalog.leadership import LeadershipWatch
 from rostra.catalog.member_tracker import MemberTracker
+from rostra.catalog.missing_nodes import MissingNodes
 from rostra.catalog.read_rounds import ReadRounds
-from rostra.catalog.reconcile import Reconciliation, reconcile, too_many_removals
+from rostra.catalog.reconcile import Reconciliation, reconcile, reconcile_missing, too_many_removals
 from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.model.consistency import Consistency
 from rostra.model.identity import Identity
@@ -49,6 +51,7 @@ class LeaderLoop:
         *,
         identity: Identity,
         members: MemberTracker,
+        missing: MissingNodes,
         leadership: LeadershipWatch,
         driver: CatalogDriver,
         reads: ReadRounds,
@@ -57,6 +60,7 @@ class LeaderLoop:
     ) -> None:
         self._identity = identity
         self._members = members
+        self._missing = missing
         self._leadership = leadership
         self._driver = driver
         self._reads = reads
@@ -118,9 +122,13 @@ class LeaderLoop:
             forget()
 
     async def _reconcile(self, term: int, names: Iterable[str] | None) -> None:
-        """Compares the members of these names, or all when None."""
+        """Compares the members of these names, or all when None. An outdated list is not compared: it could revive a dead node."""
+        if not self._members.is_current:
+            return
         if names is None:
             self._members.take_changes()
+            # First, because a missing node keeps its name and its ID from other members until it is critical.
+            await self._do(term, reconcile_missing(await self._missing.due()))
             changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
             stopped = too_many_removals(self._driver.state.store, changes)
             if stopped:
@@ -132,8 +140,7 @@ class LeaderLoop:
             members, reaped = self._members.members, self._members.reaped
             changed = [members[name] for name in names if name in members]
             changes = await self._compare(changed, {name: reaped[name] for name in names if name in reaped})
-        for first in range(0, len(changes), MAX_AT_ONCE):
-            await self._do(term, changes[first : first + MAX_AT_ONCE])
+        await self._do(term, changes)
 
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
@@ -150,10 +157,12 @@ class LeaderLoop:
         return changes
 
     async def _do(self, term: int, changes: Sequence[Reconciliation]) -> None:
-        self._check_leads(term)
-        for error in await asyncio.gather(*(self._propose(term, change) for change in changes), return_exceptions=True):
-            if isinstance(error, BaseException):
-                raise error
+        for first in range(0, len(changes), MAX_AT_ONCE):
+            self._check_leads(term)
+            proposals = [self._propose(term, change) for change in changes[first : first + MAX_AT_ONCE]]
+            for error in await asyncio.gather(*proposals, return_exceptions=True):
+                if isinstance(error, BaseException):
+                    raise error
 
     async def _propose(self, term: int, change: Reconciliation) -> None:
         try:

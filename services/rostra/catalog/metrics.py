@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import Final
 
 from prometheus_client import Counter, Gauge, Histogram
 
+from rostra.model.autopilot import AutopilotState
 from rostra.telemetry.consul_names import ConsulMetrics, MetricKind
 
 APPLIED_INDEX: Final = Gauge("rostra_catalog_applied_index", "Last log entry applied")
@@ -63,6 +65,23 @@ STATE_MACHINE: Final = ConsulMetrics(
     }
 )
 """The metrics of the Raft state machine, under Consul's names."""
+
+AUTOPILOT: Final = ConsulMetrics(
+    {
+        "autopilot.failure_tolerance": (MetricKind.GAUGE, "Servers that may fail without an outage; NaN on a server that does not lead"),
+        "autopilot.healthy": (MetricKind.GAUGE, "Whether all servers are healthy (1) or not (0); NaN on a server that does not lead"),
+    }
+)
+"""What the leader knows about the servers, under Consul's names."""
+
+
+def show_autopilot(state: AutopilotState | None) -> None:
+    """Shows the health of the servers. None: this server does not know it."""
+    AUTOPILOT.set("autopilot.healthy", math.nan if state is None else state.healthy * 1.0)
+    AUTOPILOT.set("autopilot.failure_tolerance", math.nan if state is None else state.failure_tolerance)
+
+
+show_autopilot(None)
 
 
 def count_tokens(by_auth_method: Mapping[str, int]) -> None:

@@ -1,7 +1,7 @@
 """Compares the member list with the catalog, and returns the commands that make them equal (docs/architecture.md, "A member fails").
 
-A node is removed only if its member is recorded as left or reaped. Absence from the member list is never a reason. No node is removed
-before gossip has settled. This module is pure; ``leader_loop`` proposes the commands.
+A node is removed only if its member is recorded as left or reaped, and not before gossip has settled. Absence from the member list is no
+reason to remove a node, and none to call it healthy (``missing_nodes``). This module is pure; ``leader_loop`` proposes the commands.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.catalog.store import Store, fold
 from rostra.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.model.members import Member, MemberStatus
-from rostra.model.servers import consul_service, is_rostra_agent, is_server, tagged_addresses
+from rostra.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
 
 HEALTH_NAME: Final = "Serf Health Status"
 ALIVE_OUTPUT: Final = "Agent alive and reachable"
@@ -25,12 +25,15 @@ FAILED_OUTPUT: Final = "Agent not live or unreachable"
 ALWAYS_REMOVED: Final = 1
 """This many removals at once are always allowed: in a catalog of two nodes, one is already half."""
 
+_LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+
 
 class ReconciliationKind(enum.Enum):
     """What happened to the member. The value is the text of the log line, in Consul's words."""
 
     ALIVE = "joined, marking health alive"
     FAILED = "failed, marking health critical"
+    MISSING = "is not alive in gossip, marking health critical"
     LEFT = "left, deregistering"
     REAPED = "reaped, deregistering"
 
@@ -58,7 +61,8 @@ def reconcile(
 ) -> Iterator[Reconciliation]:
     """The missing changes for ``members``, and for the members in ``reaped``.
 
-    ``own_name`` is the leader's node. A leader never removes its own node; the next leader does.
+    ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member has been
+    sought for long enough, so it need not wait for gossip to settle, which may never happen on a server that stays alone.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
@@ -68,17 +72,43 @@ def reconcile(
                 change = _alive(store, member, datacenter)
             case MemberStatus.FAILED if settled:
                 change = _failed(store, member)
-            case MemberStatus.LEFT if settled and member.name != own_name:
+            case MemberStatus.LEFT if (settled or member.is_recalled) and member.name != own_name:
                 change = _gone(store, member, ReconciliationKind.LEFT)
             case _:
                 change = None
         if change is not None:
             yield change
     for member in reaped.values():
-        if settled and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
+        if (settled or member.is_recalled) and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
             change = _gone(store, member, ReconciliationKind.REAPED)
             if change is not None:
                 yield change
+
+
+def is_missing(store: Store, node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
+    """Whether the node has ``serfHealth``, and none of the members with its name is alive and stands for it."""
+    for member in namesakes:
+        if member.status in _LIVING and is_rostra_agent(member.tags, datacenter) and _may_be_its(node, member):
+            return False
+    return _health(store, node.name) is not None
+
+
+def reconcile_missing(nodes: Iterable[Node]) -> list[Reconciliation]:
+    """Makes missing nodes critical. The nodes and their services stay."""
+    return [_critical(node, ReconciliationKind.MISSING) for node in nodes]
+
+
+def as_member(store: Store, node: Node, datacenter: str) -> Member:
+    """What the catalog knows of the member of a missing node. It knows neither its gossip port nor its version."""
+    tags = {ROLE_TAG: CLIENT_ROLE, "dc": datacenter, "id": node.id, "build": ""}
+    if (service := store.services.get((fold(node.name), fold(CONSUL_SERVICE)))) is not None:
+        tags |= {ROLE_TAG: SERVER_ROLE, "port": str(service.port)}
+    return Member(node.name, node.address, 0, tags, MemberStatus.FAILED, incarnation=0)
+
+
+def is_critical(store: Store, node: Node) -> bool:
+    """Whether the node's ``serfHealth`` is critical."""
+    return _health(store, node.name) is HealthStatus.CRITICAL
 
 
 def too_many_removals(store: Store, changes: Iterable[Reconciliation]) -> int:
@@ -118,26 +148,32 @@ def _node(old: Node | None, member: Member) -> Node:
 def _failed(store: Store, member: Member) -> Reconciliation | None:
     """Marks the node as critical. The node and its services stay."""
     node = _known(store, member)
-    if node is None or _health(store, member.name) is HealthStatus.CRITICAL:
-        return None
+    return None if node is None or is_critical(store, node) else _critical(node, ReconciliationKind.FAILED)
+
+
+def _critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
     check = _check(node.name, HealthStatus.CRITICAL, FAILED_OUTPUT)
-    return Reconciliation(ReconciliationKind.FAILED, member.name, Registration(node, skip_node_update=True, checks=(check,)))
+    return Reconciliation(kind, node.name, Registration(node, skip_node_update=True, checks=(check,)))
 
 
 def _gone(store: Store, member: Member, kind: ReconciliationKind) -> Reconciliation | None:
-    """Removes the member's node. A node without ID and without ``serfHealth`` was never a member's, but registered later under its name."""
+    """Removes the member's node."""
     node = _known(store, member)
-    if node is None or (not node.id and _health(store, node.name) is None):
-        return None
-    return Reconciliation(kind, member.name, Deregistration(node.name))
+    return None if node is None else Reconciliation(kind, member.name, Deregistration(node.name))
 
 
 def _known(store: Store, member: Member) -> Node | None:
-    """The member's node. None if there is none, or if another node now has the name."""
+    """The member's node. None if there is none, or if another node now has the name. A node without ID and without ``serfHealth`` was
+    never a member's, but registered later under its name."""
     node = store.nodes.get(fold(member.name))
-    if node is None or (node.id and fold(node.id) != fold(member.tags.get("id", ""))):
+    if node is None or not _may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
         return None
     return node
+
+
+def _may_be_its(node: Node, member: Member) -> bool:
+    """Whether the node has the member's ID, or none."""
+    return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
 
 
 def _health(store: Store, name: str) -> HealthStatus | None:

@@ -30,6 +30,7 @@ from rostra.catalog.leader_channel import LeaderChannel
 from rostra.catalog.leader_loop import LeaderLoop
 from rostra.catalog.leadership import LeadershipWatch
 from rostra.catalog.member_tracker import MemberTracker
+from rostra.catalog.missing_nodes import MissingNodes
 from rostra.catalog.near_keys import NearKeys
 from rostra.catalog.parts import CatalogParts
 from rostra.catalog.queries_servicer import QueryServicer
@@ -43,6 +44,7 @@ from rostra.catalog.session_renewals import SessionRenewals
 from rostra.catalog.sessions_servicer import SessionServicer
 from rostra.catalog.snapshot_servicer import SnapshotServicer
 from rostra.catalog.stream_servicer import CatalogStreamServicer, another_cluster
+from rostra.catalog.succession import Succession
 from rostra.catalog.token_topics import TokenTopics
 from rostra.catalog.write_service import ClientWrites, NearWriter
 from rostra.errors import NotReady
@@ -121,9 +123,14 @@ class CatalogRole:
         )
         self.reads = ReadRounds(consensus, self.driver.applied, self.leadership.patience_s, hold_s=hold_s, rng=rng)
         self.members = MemberTracker(gossip, rng)
+        self.missing_nodes = MissingNodes(
+            datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
+        )
+        self.succession = Succession(identity, consensus, self.members, self.leadership, connect_elsewhere)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
+            missing=self.missing_nodes,
             leadership=self.leadership,
             driver=self.driver,
             reads=self.reads,
@@ -132,10 +139,8 @@ class CatalogRole:
         self.autopilot = Autopilot(
             consensus=consensus,
             datacenter=identity.datacenter,
-            members=lambda: (self.members.ever_seen, self.members.settled),
-            leads=lambda: self.leadership.current.is_leader,
-            term=lambda: self.leadership.current.term,
-            commit_index=lambda: self.leadership.commit_index or 0,
+            members=self.members,
+            leadership=self.leadership,
             settings=lambda: self.driver.state.autopilot or initial,
             heartbeat_s=heartbeat_s,
         )
@@ -203,6 +208,8 @@ class CatalogRole:
                     tasks.create_task(self._audit_file.run(), name="catalog: audit log")
                 if not self._observer:
                     tasks.create_task(self.members.run(), name="catalog: members")
+                    tasks.create_task(self.missing_nodes.run(), name="catalog: missing nodes")
+                    tasks.create_task(self.succession.run(), name="catalog: succession")
                     tasks.create_task(self.leader_loop.run(), name="catalog: leader loop")
                     tasks.create_task(self.autopilot.run(), name="catalog: autopilot")
                     tasks.create_task(self.session_expiry.run(), name="catalog: sessions")

@@ -29,7 +29,8 @@ class SessionTimers:
     def restart(self) -> None:
         """Forgets all timers, and no longer follows the sessions."""
         if self._followed is not None:
-            self._followed.changed = self._followed = None
+            self._followed.changed = None
+        self._followed = None
         self._ends.clear()
         self._known.clear()
         self._queue.clear()

@@ -28,7 +28,7 @@ class AutopilotChange(Struct, frozen=True):
 
 class AutopilotServer(Struct, frozen=True):
     """One server as the leader sees it. ``last_contact_ms`` is None if the leader never heard from it. ``stable_since_ns`` counts from
-    1970."""
+    1970. ``reason`` says why it is not healthy; a leader before version 0.3 gives none."""
 
     id: str
     name: str
@@ -42,6 +42,7 @@ class AutopilotServer(Struct, frozen=True):
     last_index: int
     healthy: bool
     stable_since_ns: int
+    reason: str = ""
 
 
 class AutopilotState(Struct, frozen=True):
@@ -53,5 +54,5 @@ class AutopilotState(Struct, frozen=True):
 
     @property
     def healthy(self) -> bool:
-        """Whether all servers are healthy."""
-        return all(server.healthy for server in self.servers)
+        """Whether there are servers, and all are healthy."""
+        return bool(self.servers) and all(server.healthy for server in self.servers)

@@ -315,6 +315,7 @@ def autopilot_change_from_proto(message: catalog_pb2.AutopilotChange) -> Autopil
 
 _SERVER_FIELDS = (
     "id", "name", "address", "serf_status", "version", "leader", "voter", "last_term", "last_index", "healthy", "stable_since_ns",
+    "reason",
 )  # fmt: skip
 
 

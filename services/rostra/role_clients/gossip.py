@@ -206,6 +206,11 @@ class GossipClient:
         request = gossip_pb2.ForceLeaveRequest(name=name, prune=prune, pool=_pool(pool))
         await _call(self._stub.ForceLeave(request, timeout=timeout_s))
 
+    async def report_missing(self, sought: Sequence[Member], failed: Sequence[Member], timeout_s: float = HOLD_S) -> None:
+        """Has gossip look for the members in ``sought``, and list those in ``failed`` as failed. At most ``MAX_MISSING`` of each."""
+        request = gossip_pb2.ReportMissingRequest(sought=map(_missing_to_proto, sought), failed=map(_missing_to_proto, failed))
+        await _call(self._stub.ReportMissing(request, timeout=timeout_s))
+
     async def set_tags(
         self, tags: Mapping[str, str], remove: Iterable[str] = (), pool: str | None = None, timeout_s: float = HOLD_S
     ) -> Mapping[str, str]:
@@ -295,6 +300,10 @@ def member_from_proto(message: gossip_pb2.Member) -> Member:
         dmax=versions[4],
         dcur=versions[5],
     )
+
+
+def _missing_to_proto(member: Member) -> gossip_pb2.Member:
+    return gossip_pb2.Member(name=member.name, address=member.address, tags=member.tags)
 
 
 def _member_event(message: gossip_pb2.WatchMembersResponse) -> MemberEvent | None:

@@ -27,12 +27,15 @@ KINDS = {
 
 
 class FakeGossip(Partial):
-    """Watchers get the list, then every change. ``user_events`` counts the events that were sent."""
+    """Watchers get the list, then every change. ``user_events`` counts the events that were sent. ``sought`` has the names that were
+    looked for. While it ``hangs``, nothing new is answered; open streams stay open."""
 
     def __init__(self) -> None:
         self.members: dict[str, Member] = {}
         self.settled = True
         self.user_events = 0
+        self.sought: set[str] = set()
+        self.hangs = False
         self._watchers: list[asyncio.Queue[pb.WatchMembersResponse | None]] = []
 
     def change(self, member: Member) -> None:
@@ -63,7 +66,23 @@ class FakeGossip(Partial):
         self.user_events += 1
         return pb.SendUserEventResponse(ltime=self.user_events)
 
+    async def _wake(self) -> None:
+        while self.hangs:  # noqa: ASYNC110 - a test sets it
+            await asyncio.sleep(0.002)
+
+    async def GetStatus(self, request: Any, context: Any) -> pb.GetStatusResponse:
+        await self._wake()
+        return pb.GetStatusResponse()
+
+    async def ReportMissing(self, request: pb.ReportMissingRequest, context: Any) -> pb.ReportMissingResponse:
+        self.sought |= {member.name for member in request.sought}
+        for each in request.failed:
+            if each.name not in self.members:
+                self.change(Member(each.name, each.address, 0, dict(each.tags), MemberStatus.FAILED, incarnation=0))
+        return pb.ReportMissingResponse()
+
     async def WatchMembers(self, request: Any, context: Any) -> AsyncIterator[pb.WatchMembersResponse]:
+        await self._wake()
         queue: asyncio.Queue[pb.WatchMembersResponse | None] = asyncio.Queue()
         members = [member_to_proto(member) for member in self.members.values()]
         self._watchers.append(queue)

@@ -32,10 +32,11 @@ def decided(
     stable: Mapping[Store, float] | None = None,
     leaving: Collection[str] = (),
     settled: bool = True,
+    overdue: Collection[str] = (),
     settings: AutopilotConfiguration = SETTINGS,
 ) -> Change | None:
     configuration = Configuration(7, "cluster", list(members), leader_id="1")
-    seen = Situation(configuration, {each.tags["id"]: each for each in servers}, stable or {}, leaving, settled, 100, NOW)
+    seen = Situation(configuration, {each.tags["id"]: each for each in servers}, stable or {}, leaving, settled, 100, NOW, overdue)
     return decide(seen, settings)
 
 
@@ -104,8 +105,21 @@ def test_settings_keep_one_that_failed(settings: AutopilotConfiguration) -> None
     assert decided([*THREE, raft("4", contact_ms=LOST)], [*ALL, server("4", MemberStatus.FAILED)], settings=settings) is None
 
 
-def test_absence_from_gossip_is_no_evidence() -> None:
-    assert decided([*THREE, raft("4", contact_ms=LOST)], ALL) is None
+def test_one_that_gossip_does_not_know_counts_as_failed_when_its_time_is_over() -> None:
+    members = [*THREE, raft("4", contact_ms=LOST)]
+    assert decided(members, ALL) is None
+    change = decided(members, ALL, overdue={"4"})
+    assert change is not None
+    assert (change.kind, change.member.node_id) == (ChangeKind.REMOVE, "4")
+
+
+def test_the_rules_for_a_failed_server_protect_one_that_gossip_does_not_know() -> None:
+    members = [*THREE, raft("4", contact_ms=LOST)]
+    assert decided([*THREE, raft("4")], ALL, overdue={"4"}) is None, "raft still hears it"
+    assert decided(members[1:], ALL[1:], overdue={"4"}) is None, "two voters would remain"
+    assert decided(members, ALL, overdue={"4"}, settled=False) is None
+    for settings in (replace(SETTINGS, cleanup_dead_servers=False), replace(SETTINGS, min_quorum=4)):
+        assert decided(members, ALL, overdue={"4"}, settings=settings) is None
 
 
 def test_nobody_is_removed_before_gossip_has_settled_or_while_a_learner_catches_up() -> None:

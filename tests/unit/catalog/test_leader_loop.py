@@ -101,7 +101,7 @@ async def test_a_gossip_that_was_restarted_and_knows_nobody_costs_no_registratio
     assert book(near).node("a") is not None, "before gossip has settled nothing is removed"
     near.gossip.settle()
     await near.until(lambda: book(near).node("a") is None)
-    assert book(near).node("b") is not None, "absence is never evidence"
+    assert book(near).node("b") is not None, "absence is no reason for a removal"
 
 
 async def test_a_removal_of_over_a_third_at_once_is_stopped_and_reported_and_the_rest_goes_on(

@@ -112,7 +112,7 @@ def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfigura
         "behind": behind,
         "last_contact_ms": server.last_contact_ms,
         "stable_since_ms": server.stable_since_ns // 1_000_000,
-        "reason": "" if server.healthy else _reason(server, behind, limits),
+        "reason": "" if server.healthy else server.reason or _reason(server, behind, limits),
     }
 
 

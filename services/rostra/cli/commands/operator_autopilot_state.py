@@ -25,8 +25,11 @@ def run(arguments: Sequence[str]) -> int:
     print(f"Failure Tolerance: {state['FailureTolerance']}")
     print(f"Leader:            {state['Leader']}\n")
     rows = [["Name", "ID", "Address", "Version", "Status", "Gossip", "Healthy", "Last Contact", "Last Index", "Stable Since"]]
-    for server in sorted(state["Servers"].values(), key=lambda server: server["Name"]):
+    servers = sorted(state["Servers"].values(), key=lambda server: server["Name"])
+    for server in servers:
         keys = ("Name", "ID", "Address", "Version", "Status", "NodeStatus", "Healthy", "LastContact", "LastIndex", "StableSince")
         rows.append([str(server[key]).lower() if key == "Healthy" else str(server[key]) for key in keys])
     print_table(rows, COLOURS)
+    if reasons := [f"{server['Name']}: {server['Reason']}" for server in servers if server.get("Reason")]:
+        print("", *reasons, sep="\n")
     return exits.OK
