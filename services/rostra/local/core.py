@@ -78,6 +78,8 @@ class LocalState:
         self._changes: set[str] = set()
         self._tokens: dict[str, str] = {}
         """Secrets of the tokens that registered the entries, by key."""
+        self._first_outputs: dict[str, bool] = {}
+        """The checks of which no output was sent since their registration, by ID, each with whether it has had one."""
 
     def copy(self) -> LocalState:
         """Returns an independent copy, without pending changes."""
@@ -90,6 +92,7 @@ class LocalState:
         other._spellings = self._spellings.copy()
         other._changes = set()
         other._tokens = dict(self._tokens)
+        other._first_outputs = dict(self._first_outputs)
         return other
 
     # Queries
@@ -173,6 +176,16 @@ class LocalState:
         """Returns the seconds until the last heartbeat of a TTL check expires."""
         record = self._checks.get(check_id)
         return record.ttl_deadline - now if record is not None and record.ttl_deadline is not None else None
+
+    def has_first_output(self, check_id: str) -> bool:
+        """Whether the check has had an output since its registration, and ``note_sent`` was not called since."""
+        return self._first_outputs.get(check_id, False)
+
+    def note_sent(self, *entries: object) -> None:
+        """Records that the catalog has these entries as they are now, or that they are on their way."""
+        for entry in entries:
+            if isinstance(entry, Check) and self.has_first_output(entry.check_id):
+                del self._first_outputs[entry.check_id]
 
     @property
     def deadline(self) -> float | None:
@@ -314,6 +327,7 @@ class LocalState:
         if record is not None and record.check.definition.ttl_s:
             self._live_until(check_id, now + min(left_s, record.check.definition.ttl_s))
             self._set(check_id, status, output, now)
+            self._first_outputs[check_id] = False  # the first one is that of the next heartbeat
             self._follow_aliases(now)
 
     def observe(self, check_id: str, status: HealthStatus, output: str, now: float) -> None:
@@ -420,6 +434,7 @@ class LocalState:
         if check.definition.alias_service or check.definition.alias_node:
             self._aliases[check.check_id] = None
         self._keep_token(node_check_key(check.check_id), token)
+        self._first_outputs[check.check_id] = False
         self._changes.add(node_check_key(check.check_id))
 
     def _drop_check(self, check_id: str) -> None:
@@ -429,6 +444,7 @@ class LocalState:
             self._of_service[record.check.service_id] = siblings
         self._aliases.pop(check_id, None)
         self._timed.pop(check_id, None)
+        self._first_outputs.pop(check_id, None)
         self._spellings.remove(node_check_key(check_id), check_id)
         self._tokens.pop(node_check_key(check_id), None)
         self._changes.add(node_check_key(check_id))
@@ -465,6 +481,9 @@ class LocalState:
         record = self._checks[check_id]
         after = with_status(record, status, "" if self.discard_output else output, now)
         self._checks[check_id] = after
+        if after.check.output and self._first_outputs.get(check_id) is False:
+            self._first_outputs[check_id] = True
+            self._changes.add(node_check_key(check_id))  # even if it is the same as before: the catalog may have an older one
         if after.check is record.check:
             return False
         self._changes.add(node_check_key(check_id))
