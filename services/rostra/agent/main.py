@@ -123,6 +123,8 @@ class _Agent:
         from rostra.role_clients.consensus import ConsensusClient
         from rostra.role_clients.gossip import GossipClient
         from rostra.tls.certificates import ProcessCertificates
+        from rostra.tls.expiry_watch import ExpiryWatch
+        from rostra.tls.material import etcd_lifetimes, utc_now
 
         settings = self._loaded.settings
         certificates = ProcessCertificates(settings.tls)
@@ -142,6 +144,11 @@ class _Agent:
             consensus=ConsensusClient(wiring.channel("consensus")) if identity.server and wiring.reaches("consensus") else None,
         )
         parts, doors = compose(Assembly(settings, identity, wiring, control, folder))
+        uses_etcd_tls = settings.etcd.is_on and settings.etcd.ca_file and wiring.is_here("consensus")
+        of_etcd = etcd_lifetimes(settings.etcd, utc_now()) if uses_etcd_tls else []
+        if certificates.all or of_etcd:
+            tags = gossip if wiring.reaches("gossip") else None
+            parts = [*parts, ExpiryWatch(lambda: [*certificates.lifetimes, *of_etcd], tags, settings.roles.run[0])]
         if self._manager.listens:
             status = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
             parts = [*parts, SupervisionPart(self._manager, parts, status)]

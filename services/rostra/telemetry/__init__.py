@@ -1,12 +1,13 @@
 """Logs and metrics of a process.
 
-``logs``          text or JSON lines, files with rotation, taps for ``rostra monitor``
-``frequent``      events that a busy process logs for each request
-``dns_names``     warnings about services that DNS cannot find
-``metrics``       Prometheus metrics, liveness and readiness over HTTP
-``consul_names``  metrics under Consul's names
-``runtime``       metrics of the process itself
-``report``        writes all metrics to the log on SIGUSR1
-``garbage``       schedules garbage collections
-``refusals``      logs what access control would refuse, while it only reports
+``logs``              text or JSON lines, files with rotation, taps for ``rostra monitor``
+``frequent``          events that a busy process logs for each request
+``dns_names``         warnings about services that DNS cannot find
+``metrics``           Prometheus metrics, liveness and readiness over HTTP
+``consul_names``      metrics under Consul's names
+``runtime``           metrics of the process itself
+``report``            writes all metrics to the log on SIGUSR1
+``garbage``           schedules garbage collections
+``refusals``          logs what access control would refuse, while it only reports
+``certificate_tags``  the gossip tags that report certificates which end soon
 """

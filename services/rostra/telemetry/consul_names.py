@@ -52,7 +52,7 @@ class ConsulMetrics(Collector):
         self.by_peer = frozenset(by_peer)
         self._counts: dict[str, dict[str, float]] = {}
         self._times: dict[str, dict[str, _Times]] = {}
-        self._watched: dict[str, Callable[[], float]] = {}
+        self._watched: dict[str, Callable[[], float | None]] = {}
         for name, (kind, _) in described.items():
             DOTTED[prometheus_name(name)] = PREFIX + name, kind
             for_all = name not in self.by_peer
@@ -71,8 +71,8 @@ class ConsulMetrics(Collector):
         """Sets a gauge."""
         self._counts[name][""] = value
 
-    def watch(self, name: str, value: Callable[[], float]) -> None:
-        """Sets a function that returns the value of a gauge each time the metrics are read."""
+    def watch(self, name: str, value: Callable[[], float | None]) -> None:
+        """Sets a function that returns the value of a gauge each time the metrics are read; None: the gauge has no value."""
         self._watched[name] = value
 
     def observe(self, name: str, seconds: float, *, peer_id: str = "") -> None:
@@ -106,9 +106,10 @@ class ConsulMetrics(Collector):
                     yield family
 
 
-def _filled(family: UnknownMetricFamily | GaugeMetricFamily, values: Mapping[str, float]) -> Metric:
+def _filled(family: UnknownMetricFamily | GaugeMetricFamily, values: Mapping[str, float | None]) -> Metric:
     for peer_id, value in sorted(values.items()):
-        family.add_metric([peer_id] if peer_id else [], value)
+        if value is not None:
+            family.add_metric([peer_id] if peer_id else [], value)
     return family
 
 

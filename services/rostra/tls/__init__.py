@@ -2,6 +2,8 @@
 
 ``material``      reads and checks the files of one ``tls`` section
 ``certificates``  the current certificates of a process, with reload
+``lifetimes``     when certificates end, and whether that is soon; pure
+``expiry_watch``  reports certificates that end soon: log, metrics, gossip tag
 ``contexts``      TLS contexts for HTTPS and DNS over TLS
 ``credentials``   TLS credentials for gRPC
 ``connector``     opens channels to other agents, with TLS if configured

@@ -5,16 +5,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from datetime import datetime, timedelta
-from typing import Final
+from datetime import datetime
 
 from rostra.config.settings import Tls, TlsSettings
 from rostra.errors import ConfigError
+from rostra.tls.lifetimes import Lifetime, ending
 from rostra.tls.material import FOR_AGENTS, Material, read_material, utc_now
 
 log = logging.getLogger("rostra.agent")
-
-WARN_BEFORE: Final = timedelta(days=30)
 
 
 class Certificates:
@@ -39,13 +37,6 @@ class Certificates:
             advice = f"chmod 600 {file}; for a Kubernetes Secret: defaultMode: 0440"
             fields = {"key": f"{self.section}.key_file", "file": file, "mode": f"{mode:04o}", "advice": advice}
             found.append(("everybody on this machine can use the private key", fields))
-        if self.material.expires - self._clock() < WARN_BEFORE:
-            fields = {
-                "key": f"{self.section}.cert_file",
-                "file": self.settings.cert_file,
-                "at": f"{self.material.expires:%Y-%m-%d %H:%M} UTC",
-            }
-            found.append(("certificate expires soon", fields))
         return found
 
 
@@ -54,6 +45,7 @@ class ProcessCertificates:
 
     def __init__(self, settings: Tls, clock: Callable[[], datetime] = utc_now) -> None:
         """Raises ``ConfigError`` with the problems of every section."""
+        self._clock = clock
         problems: list[str] = []
 
         def opened(section: str, of_section: TlsSettings) -> Certificates | None:
@@ -76,14 +68,24 @@ class ProcessCertificates:
         return [each for each in (self.https, self.grpc, self.internal_rpc) if each is not None]
 
     @property
+    def lifetimes(self) -> Sequence[Lifetime]:
+        """The lifetimes of all certificates and authorities."""
+        return [lifetime for each in self.all for lifetime in each.material.lifetimes]
+
+    @property
     def notes(self) -> Sequence[tuple[str, dict[str, str]]]:
-        """The notes of all listeners; see ``Certificates.notes``."""
-        return [note for each in self.all for note in each.notes]
+        """The notes of all listeners (see ``Certificates.notes``), and one for each certificate that ends soon."""
+        now = self._clock()
+        soon = [
+            (f"certificate {'expires soon' if each.ends > now else 'has expired'}", fields) for each, fields in ending(self.lifetimes, now)
+        ]
+        return [*(note for each in self.all for note in each.notes), *soon]
 
     def warn(self) -> None:
-        """Logs the notes, once at the start and once for each reload."""
-        for event, fields in self.notes:
-            log.warning(event, extra=fields)
+        """Logs the notes of the listeners, once at the start and once for each reload. ``ExpiryWatch`` logs what ends soon."""
+        for each in self.all:
+            for event, fields in each.notes:
+                log.warning(event, extra=fields)
 
     def reload(self) -> Sequence[str]:
         """Reads all files again. Returns the sections that changed. Raises ``ConfigError`` with all problems; then nothing changes."""

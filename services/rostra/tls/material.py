@@ -13,8 +13,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from rostra.config.settings import TlsSettings
+from rostra.config.settings import Etcd, TlsSettings
 from rostra.errors import ConfigError
+from rostra.tls.lifetimes import Lifetime, authority_lifetimes
 
 if TYPE_CHECKING:
     from cryptography.x509 import Certificate
@@ -32,7 +33,7 @@ class Material:
     authorities: bytes
     chain: bytes
     key: bytes = field(repr=False)
-    expires: datetime
+    lifetimes: Sequence[Lifetime] = field(compare=False)
     open_mode: int = field(default=0, compare=False)
     """The permissions of the key file if users other than its owner and group have access; otherwise 0."""
 
@@ -44,6 +45,21 @@ def read_material(section: str, settings: TlsSettings, now: datetime) -> Materia
     if reader.problems or material is None:
         raise ConfigError(reader.problems)
     return material
+
+
+def etcd_lifetimes(etcd: Etcd, now: datetime) -> list[Lifetime]:
+    """Returns the lifetimes of the certificates for etcd. Skips a file that cannot be used: the consensus role reports that."""
+    from cryptography.x509 import load_pem_x509_certificates
+
+    def read(path: str) -> list[Certificate]:
+        try:
+            return load_pem_x509_certificates(Path(path).read_bytes()) if path else []
+        except (OSError, ValueError):
+            return []
+
+    chain = read(etcd.cert_file)
+    authorities = [("etcd.ca_file", etcd.ca_file, each) for each in read(etcd.ca_file)]
+    return [*(Lifetime.of("etcd.cert_file", etcd.cert_file, each) for each in chain), *authority_lifetimes(authorities, chain, now)]
 
 
 class _Reader:
@@ -61,7 +77,11 @@ class _Reader:
 
         settings, section = self._settings, self._section
         files = [(key, path, self._read(key, path)) for key, path in self._authority_files()]
-        authorities = [each for key, path, data in files for each in self._parse(key, path, data, load_pem_x509_certificates) or ()]
+        authorities = [
+            (f"{section}.{key}", path, each)
+            for key, path, data in files
+            for each in self._parse(key, path, data, load_pem_x509_certificates) or ()
+        ]
         chain_pem = self._read("cert_file", settings.cert_file)
         chain = self._parse("cert_file", settings.cert_file, chain_pem, load_pem_x509_certificates)
         key_pem = self._read("key_file", settings.key_file)
@@ -71,12 +91,13 @@ class _Reader:
             self._check_dates(chain)
         if chain and key is not None and key.public_key() != chain[0].public_key():
             self._problem("key_file", settings.key_file, f"is not the key of {section}.cert_file {settings.cert_file}")
-        if chain and authorities and section == FOR_AGENTS and not _is_issued(chain, authorities):
+        if chain and authorities and section == FOR_AGENTS and not _is_issued(chain, [each for _, _, each in authorities]):
             self._problem("cert_file", settings.cert_file, "is not from an authority that this agent trusts: other agents would reject it")
         if self.problems or not chain or chain_pem is None or key_pem is None:
             return None
         trusted = b"\n".join(data for _, _, data in files if data is not None)
-        return Material(trusted, chain_pem, key_pem, min(each.not_valid_after_utc for each in chain), open_mode)
+        own = (Lifetime.of(f"{section}.cert_file", settings.cert_file, each) for each in chain)
+        return Material(trusted, chain_pem, key_pem, (*own, *authority_lifetimes(authorities, chain, self._now)), open_mode)
 
     def _authority_files(self) -> Iterator[tuple[str, str]]:
         if self._settings.ca_file:

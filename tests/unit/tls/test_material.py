@@ -29,7 +29,7 @@ def test_what_was_checked_is_what_is_used(pki: Pki) -> None:
     assert material.authorities == pki.ca_file.read_bytes()
     assert material.chain == (pki.folder / "server.pem").read_bytes()
     assert material.key == (pki.folder / "server-key.pem").read_bytes()
-    assert timedelta(days=4) < material.expires - utc_now() < timedelta(days=6)
+    assert timedelta(days=4) < material.lifetimes[0].ends - utc_now() < timedelta(days=6)
 
 
 def test_a_key_never_shows_in_what_is_printed(pki: Pki) -> None:
@@ -143,8 +143,7 @@ def test_a_reload_says_what_changed(pki: Pki) -> None:
     assert told == [None]
 
 
-def test_a_certificate_that_ends_soon_is_warned_of(pki: Pki, caplog: pytest.LogCaptureFixture) -> None:
-    certificates = ProcessCertificates(only("internal_rpc", pki.settings()))
-    with caplog.at_level(logging.WARNING, "rostra"):
-        certificates.warn()
-    assert "certificate expires soon" in caplog.text
+def test_a_certificate_that_ends_soon_has_a_note(pki: Pki) -> None:
+    pki.make(days=365, ago_days=340)
+    ((event, fields),) = ProcessCertificates(only("internal_rpc", pki.settings())).notes
+    assert (event, fields["key"]) == ("certificate expires soon", "tls.internal_rpc.cert_file")

@@ -1,0 +1,78 @@
+"""When the certificates in a file end, and whether that is soon. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
+
+WARN_BEFORE: Final = timedelta(days=30)
+LAST_PART: Final = 3
+"""A certificate with a short life ends soon only in the last third of it. Programs that renew such certificates have done so by then."""
+
+
+@dataclass(frozen=True, slots=True)
+class Lifetime:
+    """A loaded certificate. ``key`` is the setting that names its file, for example ``tls.https.ca_file``."""
+
+    key: str
+    file: str
+    subject: str
+    begins: datetime
+    ends: datetime
+
+    @classmethod
+    def of(cls, key: str, file: str, certificate: Certificate) -> Lifetime:
+        return cls(key, file, certificate.subject.rfc4514_string(), certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+
+    @property
+    def use(self) -> str:
+        """``internal_rpc``, ``https``, ``grpc`` or ``etcd``."""
+        return self.key.split(".")[-2]
+
+    def ends_soon(self, now: datetime) -> bool:
+        """Whether the certificate should be replaced now. True also after its end."""
+        return self.ends - now <= min(WARN_BEFORE, (self.ends - self.begins) / LAST_PART)
+
+
+def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Sequence[Certificate], now: datetime) -> Iterator[Lifetime]:
+    """Yields the lifetimes of the trusted authorities, each given with its key and file.
+
+    Leaves out an authority that was renewed under the same name and key. Also leaves out one that had ended before it was loaded, as some
+    in a system's bundle have, unless it issued ``chain`` or no other is left."""
+    ends = sorted((each.not_valid_after_utc, _identity(each)) for _, _, each in found)
+    latest = {identity: end for end, identity in ends}
+    issuers = {each.issuer for each in chain}
+    has_valid = any(end > now for end in latest.values())
+    for key, file, each in found:
+        end = each.not_valid_after_utc
+        if end == latest[_identity(each)] and (end > now or each.subject in issuers or not has_valid):
+            yield Lifetime.of(key, file, each)
+
+
+def ending(lifetimes: Iterable[Lifetime], now: datetime) -> list[tuple[Lifetime, dict[str, str]]]:
+    """Returns the certificates that end soon, each with the fields for the log. One that several settings share is returned once."""
+    same: dict[tuple[str, str, datetime], list[Lifetime]] = {}
+    for each in lifetimes:
+        if each.ends_soon(now):
+            same.setdefault((each.file, each.subject, each.ends), []).append(each)
+    return [
+        (uses[0], {"key": ", ".join(each.key for each in uses), "file": file, "subject": subject, "at": f"{ends:%Y-%m-%d %H:%M} UTC"})
+        for (file, subject, ends), uses in same.items()
+    ]
+
+
+def _identity(authority: Certificate) -> tuple[bytes, bytes]:
+    """The name and the public key, which a renewal keeps."""
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+    try:
+        key = authority.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    except (UnsupportedAlgorithm, ValueError):
+        key = authority.tbs_certificate_bytes
+    return authority.subject.public_bytes(), key
