@@ -1331,12 +1331,15 @@ class ListLocksResponse(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    HIDES_KEYS_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the answering server, in milliseconds since 1970."""
     total: _builtins.int
     """Number of locks that match."""
     next: _builtins.bytes
     """For "after"; empty: this was the last part."""
+    hides_keys: _builtins.bool
+    """Whether the caller may not list all keys, so that locks may be missing."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Freshness and index."""
@@ -1353,10 +1356,11 @@ class ListLocksResponse(_message.Message):
         rows: _abc.Iterable[Global___Lock] | None = ...,
         total: _builtins.int = ...,
         next: _builtins.bytes = ...,
+        hides_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "now_ms", b"now_ms", "rows", b"rows", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_keys", b"hides_keys", "meta", b"meta", "next", b"next", "now_ms", b"now_ms", "rows", b"rows", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1468,6 +1472,9 @@ class FindResponse(_message.Message):
 
     META_FIELD_NUMBER: _builtins.int
     HITS_FIELD_NUMBER: _builtins.int
+    HIDES_KEYS_FIELD_NUMBER: _builtins.int
+    hides_keys: _builtins.bool
+    """Whether the caller may not list all keys, so that hits may be missing."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Freshness and index."""
@@ -1481,10 +1488,11 @@ class FindResponse(_message.Message):
         *,
         meta: _common_pb2.ReadMeta | None = ...,
         hits: _abc.Iterable[Global___Hit] | None = ...,
+        hides_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hits", b"hits", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_keys", b"hides_keys", "hits", b"hits", "meta", b"meta"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

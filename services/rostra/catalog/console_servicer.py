@@ -192,6 +192,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             rows=[lock_to_proto(lock, locked_since.get(lock.record.key, 0)) for lock in locks.rows],
             total=locks.total,
             next=locks.next,
+            hides_keys=self._hides_keys(caller),
         )
 
     @in_any_datacenter(ConsoleServiceStub)
@@ -199,7 +200,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         finder = Finder(request.query, request.limit)
         meta, caller = await self._read(request.header, request.read, HEALTH)
         hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), self._lists_key(caller))
-        return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits))
+        return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=self._hides_keys(caller))
 
     async def _changes(self, request: console_pb2.ListChangesRequest, caller: Caller) -> console_pb2.ListChangesResponse:
         changes = ChangeList(self._state.changes, request, caller, now_ms())
@@ -208,9 +209,17 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         return changes.answer()
 
     def _lists_key(self, caller: Caller) -> Callable[[bytes], bool]:
-        """Whether the caller may see a key in a list. The key list policy demands a right of its own for that."""
-        level = Level.LIST if self._access.key_list_policy else Level.READ
+        """Whether the caller may see a key in a list."""
+        level = self._list_level
         return lambda key: caller.allows(Resource.KEY, level, rule_name(key))
+
+    def _hides_keys(self, caller: Caller) -> bool:
+        return not caller.allows_all(Resource.KEY, self._list_level, "")
+
+    @property
+    def _list_level(self) -> Level:
+        """The key list policy demands a right of its own to list keys."""
+        return Level.LIST if self._access.key_list_policy else Level.READ
 
     @property
     def _state(self) -> CatalogState:

@@ -34,6 +34,16 @@ def answers(api: Api, name: str, query: Mapping[str, str], doing: str, *, contin
         asked[continued_by] = str(answer["next"])
 
 
+def limits(answer: Mapping[str, Any]) -> list[str]:
+    """Says why an answer may not be the whole truth; empty: no reason is known. An agent of version 0.2 has no field ``hidden``."""
+    found = []
+    if hidden := answer.get("hidden"):
+        found.append(f"Results may be hidden: the token may not read all {' and '.join(f'{resource}s' for resource in hidden)}.")
+    if not answer.get("known_leader", True):
+        found.append("Results may be old: the server that answered knows no leader.")
+    return found
+
+
 def first_line(text: str) -> str:
     """The first line with a text in it, shortened."""
     line = next((line.strip() for line in text.splitlines() if line.strip()), "")

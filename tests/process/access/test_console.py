@@ -28,12 +28,43 @@ def test_lists_have_only_what_the_token_may_read(fleet: Guarded) -> None:
         assert ask(node, "", "/v1/console/coordinates").json()["nodes"] == []
         hidden, shown = (ask(node, token.secret, "/v1/console/cluster").json() for token in (reader, operator))
         assert (hidden["servers"], len(shown["servers"])) == ([], 3)
-        assert (hidden["can_lose"], shown["can_lose"]) == (1, 1)
+        assert [(each["state"], each["can_lose"]) for each in (hidden, shown)] == [("unknown", 0), ("passing", 1)]
         assert (hidden["members"]["alive"], shown["members"]["alive"]) == (len(fleet.nodes), 0)
         assert status(node, "5c8ee8e1-6a0d-4a3f-9b0e-5a7f6b1f2a01", "/v1/console/services") == REFUSED
     fleet.up[0].api.deregister("console-1")
     fleet.delete(reader)
     fleet.delete(operator)
+
+
+HIDDEN_FROM_WEB = {
+    "now": ["key", "operator", "service"],
+    "services": ["service"],
+    "services?service=web": ["service"],
+    "nodes": ["service"],
+    "instances?service=web": [],
+    "instances?service=nothing": ["service"],
+    "instances?node=nowhere": ["service"],
+    "changes": ["key", "service"],
+    "changes?service=web": [],
+    "changes?kind=key": ["key"],
+    "history?service=web": [],
+    "history?service=nothing": ["service"],
+    "impact?node=nowhere": ["service"],
+    "locks": ["key", "session"],
+    "find?q=nothing": ["key", "service"],
+    "cluster": ["operator"],
+    "coordinates": [],
+}
+
+
+def test_every_answer_says_what_the_token_may_hide_whatever_exists(fleet: Guarded) -> None:
+    reader, node = fleet.create(WEB_ONLY), fleet.nodes["extend-cache"]
+    for path, expected in HIDDEN_FROM_WEB.items():
+        for secret, hidden in ((reader.secret, expected), (ROOT, [])):
+            answer = ask(node, secret, f"/v1/console/{path}")
+            assert (answer.json()["hidden"], "X-Consul-Results-Filtered-By-ACLs" in answer.headers) == (hidden, bool(hidden)), path
+        assert ask(node, "", f"/v1/console/{path}").json()["hidden"], path
+    fleet.delete(reader)
 
 
 @contextmanager
@@ -51,7 +82,7 @@ def test_a_stream_ends_when_its_token_is_deleted(fleet: Guarded) -> None:
         token = fleet.create(WEB_ONLY)
         with stream(node, ROOT) as (everything, _), stream(node, token.secret) as (nothing, lines):
             assert [row["name"] for row in everything["rows"]] == ["consul"]
-            assert nothing["rows"] == []
+            assert (nothing["rows"], nothing["hidden"]) == ([], ["service"])
             fleet.delete(token)
             assert "event: all" not in list(lines)
         assert status(node, token.secret, "/v1/console/watch?list=nodes") == REFUSED

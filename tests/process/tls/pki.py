@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import shutil
+from datetime import timedelta
 from pathlib import Path
+
+from rostra.tls.authority import KeyPair, make_certificate
+from rostra.tls.material import utc_now
 
 from ..harness.program import prepared_rostra
 
@@ -35,6 +39,13 @@ class Pki:
             shutil.copy(made, self.work / file)
         return (f'-hcl=tls {{ {section} {{ ca_file = "{self.ca_file}" cert_file = "{self.work}/{name}.pem" '
                 f'key_file = "{self.work}/{name}-key.pem" {more} }} }}')  # fmt: skip
+
+    def age(self, section: str, left: timedelta) -> None:
+        """Replaces the section's certificate of a server by one for a year, of which this time is left. No command makes that."""
+        authority = KeyPair(self.ca_file.read_bytes(), (self.work / "consul-agent-ca-key.pem").read_bytes())
+        made = make_certificate(authority, "server", utc_now() + left - timedelta(days=365), 365, ["server.dc1.consul"])
+        (self.work / f"{section}-server.pem").write_bytes(made.certificate)
+        (self.work / f"{section}-server-key.pem").write_bytes(made.key)
 
     def renew(self, section: str) -> None:
         """Replaces the section's certificate of a server, as an operator would before a reload."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import signal
+from datetime import timedelta
 from pathlib import Path
 
 import grpc
@@ -123,15 +124,29 @@ def test_a_stray_server_is_not_taken_into_a_running_cluster(kind: str, reason: s
 
 def test_certificates_are_renewed_one_server_after_the_other_without_losing_the_leader(pki: Pki, tmp_path: Path) -> None:
     flags = [pki.block("internal_rpc", more="verify_server_hostname = true")]
+    pki.age("internal_rpc", timedelta(days=10))
     servers = Servers(tmp_path, 3, flags, first_host=161)
+
+    def on_now() -> int:
+        return servers.all[0].api.get("/v1/console/now").json()["certificates"]["count"]
+
+    def days_left() -> int:
+        gauges = servers.all[0].api.get("/v1/agent/metrics").json()["Gauges"]
+        return round(next(each["Value"] for each in gauges if each["Name"] == "consul.agent.tls.cert.expiry") / 86_400)
+
     try:
         servers.start()
         leader = servers.all[0].leader()
         servers.wait_for_voters(3)
+        eventually(lambda: on_now() == 3, 20.0)
+        assert days_left() == 10
+        assert "certificate expires soon" in servers.all[0].running().output
         pki.renew("internal_rpc")
         for server in servers.all:
             server.running().send(signal.SIGHUP)
             assert "tls.internal_rpc" in server.running().wait_for_line("configuration reloaded", 5.0)
+        eventually(lambda: on_now() == 0, 20.0)
+        assert days_left() == 365
         for number, server in enumerate(servers.all):
             server.api.register(f"after-reload-{number}", "10.0.0.1")
         assert {server.leader() for server in servers.all} == {leader}

@@ -233,3 +233,14 @@ async def test_a_lock_without_the_right_to_its_session_shows_only_the_key(guarde
         (lock,) = (await guarded.console.list_locks(console_pb2.ListLocksRequest())).rows
         assert (lock.key, lock.node, lock.ttl_ms) == (b"app/lock", "", 0)
         assert (await guarded.console.list_locks(console_pb2.ListLocksRequest(query="n1"))).total == 0
+
+
+@pytest.mark.parametrize(("level", "hides"), [("read", True), ("list", False)])
+async def test_an_answer_says_if_the_key_list_policy_hides_keys(tmp_path: Path, level: str, hides: bool) -> None:
+    world = await start(settings(tmp_path, key_list_policy=True))
+    try:
+        with acting_for(await token(world, f'key_prefix "" {{ policy = "{level}" }}')):
+            answers = await world.console.list_locks(console_pb2.ListLocksRequest()), await world.console.find("app")
+        assert [each.hides_keys for each in answers] == [hides, hides]
+    finally:
+        await stop(world.task)

@@ -46,6 +46,21 @@ def test_the_newest_is_last_and_all_parts_are_read(rostra: Rostra, agent: FakeAg
 
 
 @pytest.mark.parametrize(
+    ("fields", "first"),
+    [
+        ({"hidden": ["key", "node"]}, "Results may be hidden: the token may not read all keys and nodes."),
+        ({"known_leader": False}, "Results may be old: the server that answered knows no leader."),
+        ({"reaches_ms": NOW - 1000}, "The server remembers only the changes since"),
+    ],
+)
+def test_an_empty_answer_that_is_limited_does_not_say_that_nothing_changed(rostra: Rostra, agent: FakeAgent, fields, first: str) -> None:
+    agent.answers[PATH] = part() | fields
+    limit, verdict = rostra("changes").err.splitlines()
+    assert limit.startswith(first)
+    assert verdict == "No change is visible in this time."
+
+
+@pytest.mark.parametrize(
     ("row", "text"),
     [
         (change(1, detail="timeout\nmore"), 'check "http" of web on n1: passing → critical: timeout'),

@@ -74,7 +74,7 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
         (reason("no_address", "a{b}"), [], 'no the address "a{b}" is neither an IP address nor a host name'),
         (reason("name"), [], "no no DNS question can name the service"),
         (reason("hidden"), [], "no the agent's token for DNS may not read it, or the agent has yet to hear of it"),
-        (None, [], "no the agent's token for DNS may not read it, or the agent has yet to hear of it"),
+        (None, [], "unknown the agent's DNS did not tell"),
         (reason("address_type", "A", answered=True), [], "partly it has no A record, and others have one"),
         (reason("weight", answered=True), [], "partly its weight is 0, so it comes after all others"),
         (reason("of a later version", answered=True), [], "partly of a later version"),
@@ -83,6 +83,26 @@ def test_first_what_clients_get_and_then_what_is_left_out(rostra: Rostra, agent:
 def test_each_reason_is_in_words(rostra: Rostra, agent: FakeAgent, dns: Any, checks: list[dict[str, Any]], text: str) -> None:
     show(agent, row("a", dns, *checks, since_ms=0), row("b", IN_DNS))
     assert rostra("explain", "web").out.splitlines()[-1].split(maxsplit=3)[3].split(maxsplit=1) == text.split(maxsplit=1)
+
+
+def test_an_instance_that_dns_does_not_explain_is_counted_as_unknown(rostra: Rostra, agent: FakeAgent) -> None:
+    show(agent, row("a", None), row("b", IN_DNS))
+    assert rostra("explain", "web").out.splitlines()[0] == "web: 1 of 2 instances are in DNS (web.service.consul); unknown for 1"
+
+
+def test_it_says_what_limits_the_answer(rostra: Rostra, agent: FakeAgent) -> None:
+    show(agent, row("a", IN_DNS))
+    agent.answers[PATH] |= {"hidden": ["node"], "known_leader": False}
+    outcome = rostra("explain", "web")
+    assert outcome.out == "web: 1 of 1 visible instance is in DNS (web.service.consul)\n"
+    assert outcome.err.splitlines() == [
+        "Results may be hidden: the token may not read all nodes.",
+        "Results may be old: the server that answered knows no leader.",
+    ]
+    assert json.loads(rostra("explain", "-format=json", "web").out)["hidden"] == ["node"]
+    agent.answers[PATH]["rows"] = []
+    outcome = rostra("explain", "web")
+    assert (outcome.code, outcome.err.splitlines()[-1]) == (exits.FAILED, 'No instance of "web" is visible')
 
 
 def test_an_instance_without_an_agent_is_shown_as_such(rostra: Rostra, agent: FakeAgent) -> None:

@@ -8,7 +8,7 @@ import zlib
 import pytest
 from msgspec.structs import replace
 
-from rostra.errors import NoLeader
+from rostra.errors import NoLeader, Unavailable
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
 from rostra.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.model.catalog import Node, Registration
@@ -62,7 +62,7 @@ def test_without_a_leader_gossip_says_which_servers_are_alive():
     servers = [member("s1"), member("s2", MemberStatus.FAILED), member("s3", MemberStatus.FAILED), member("s4", MemberStatus.LEFT)]
     found = by_gossip(servers, is_led=False, shows_servers=True)
     assert (found["state"], found["can_lose"], found["voters"]) == ("critical", 0, 3)
-    assert found["text"] == "No server leads, so nothing can be written. Alive: 1 of 3 servers. Needed: 2."
+    assert found["text"] == "No leader is known here, so nothing can be written. Alive: 1 of 3 servers. Needed: 2."
     assert found["reasons"] == ["s2: gossip has lost it", "s3: gossip has lost it"]
 
 
@@ -80,10 +80,70 @@ async def no_leader(datacenter=""):
     raise NoLeader
 
 
-async def test_the_cluster_is_shown_while_autopilot_does_not_answer(world):
+async def test_the_cluster_is_unknown_while_autopilot_does_not_answer(world):
     world.autopilot.get_autopilot = no_leader
     found = (await world.get("/v1/console/cluster")).json
-    assert (found["state"], found["servers"][0]["name"]) == ("passing", "n1")
+    assert (found["state"], found["from_leader"], found["can_lose"], found["healthy_voters"]) == ("unknown", False, 0, 0)
+    assert [(row["name"], row["healthy"], row["reason"]) for row in found["servers"]] == [("n1", False, "")]
+
+
+def test_living_servers_are_no_proof_that_one_may_fail():
+    servers = [member("s1"), member("s2"), member("s3")]
+    assert by_gossip(servers, is_led=True, shows_servers=True)["can_lose"] == 0
+    assert by_gossip([*servers, member("s4", MemberStatus.FAILED)], is_led=True, shows_servers=True)["state"] == "warning"
+
+
+@pytest.mark.parametrize("is_led", [True, False])
+def test_a_token_that_may_not_see_the_servers_does_not_learn_which_are_alive(is_led):
+    well, failed = ([member("s1"), member("s2", status)] for status in (MemberStatus.ALIVE, MemberStatus.FAILED))
+    assert by_gossip(well, is_led=is_led, shows_servers=False) == by_gossip(failed, is_led=is_led, shows_servers=False)
+
+
+async def test_now_and_cluster_are_shown_while_gossip_does_not_answer(world):
+    async def down(pool="lan"):
+        raise Unavailable("gossip cannot be reached")
+
+    world.gossip.list_members = down
+    cluster = (await world.get("/v1/console/cluster")).json
+    assert (cluster["state"], cluster["members_known"]) == ("passing", False)
+    assert (await world.get("/v1/console/now")).json["certificates"] is None
+
+
+def with_tags(name, status=MemberStatus.ALIVE, **tags):
+    found = member(name, status)
+    return replace(found, tags={**found.tags, **tags})
+
+
+async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):
+    soon = int(time.time()) + 3600
+    world.gossip.pools["lan"] = [
+        with_tags("a", cert_gateway=f"{soon + 1}:https", cert_gossip=f"{soon}:grpc"),
+        with_tags("b", cert_gossip="1000:https"),
+        with_tags("gone", MemberStatus.LEFT, cert_gossip="1:https"),
+        with_tags("new", build="0.20.0"),
+        with_tags("old", build="0.2.0"),
+    ]
+    assert (await world.get("/v1/console/now")).json["certificates"] == {
+        "rows": [
+            {"node": "b", "use": "https", "ends_ms": 1_000_000, "state": "critical"},
+            {"node": "a", "use": "grpc", "ends_ms": soon * 1000, "state": "warning"},
+        ],
+        "count": 2,
+        "unreported": 1,
+    }
+    assert (await world.get("/v1/console/now?dc=dc2")).json["certificates"] is None
+
+
+@pytest.mark.parametrize(("tag", "can_lose"), [("1000:internal_rpc", 0), ("1000:https", 1), ("99999999999:internal_rpc", 1)])
+async def test_a_server_whose_certificate_has_ended_is_not_well(world, tag, can_lose):
+    async def all_well(datacenter=""):
+        return state(server("s2"), server("s3"), spare=1)
+
+    world.autopilot.get_autopilot = all_well
+    world.gossip.pools["lan"] = [with_tags("s2", cert_consensus=tag)]
+    found = (await world.get("/v1/console/cluster")).json
+    assert (found["can_lose"], found["state"]) == (can_lose, "passing" if can_lose else "warning")
+    assert found["reasons"] == ([] if can_lose else ["s2: its certificate has ended"])
 
 
 async def test_now_has_the_cluster_in_a_line(world):

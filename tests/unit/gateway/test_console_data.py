@@ -16,7 +16,14 @@ LIST = {
     "matching": 2,
     "counts": {"passing": 2, "warning": 0, "critical": 1, "maintenance": 0},
     "next": "b",
+    "hidden": [],
 }
+
+
+async def test_keys_that_the_servers_do_not_list_are_hidden(world):
+    world.console.show(console.ListLocksResponse(meta=META, hides_keys=True))
+    found = (await world.get("/v1/console/locks")).json
+    assert (found["hidden"], "hides_keys" in found) == (["key"], False)
 
 
 async def test_a_service_is_shown_with_all_its_fields(world):

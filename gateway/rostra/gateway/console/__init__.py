@@ -14,8 +14,10 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``parameters``   from a request to the messages that the servers take
 ``lists``        asks the servers and the dns role
 ``messages``     from the servers' answers to the fields of the JSON
+``hidden``       what the rights of a token may hide
 ``situation``    the lists that also need the leader, gossip or other datacenters
 ``cluster``      how the servers are, in words
+``certificates`` the certificates that end soon
 ``places``       the coordinates of all nodes
 ``watch``        a list as a stream of events
 ``differences``  what changed between two answers

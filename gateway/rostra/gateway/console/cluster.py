@@ -1,12 +1,13 @@
 """Says in plain words how the servers are: how many may fail, and why one is not well. Pure.
 
-What the leader's autopilot knows needs ``operator:read``. Without that right, or without a leader, gossip says which servers are alive.
+Only the leader's autopilot knows that a server is well, and asking it needs ``operator:read``. Without its answer, the state is unknown:
+gossip can tell that a server is gone, but not that a living one has the log or could win an election.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from typing import Final
 
 from rostra.config.durations import format_duration
@@ -21,39 +22,64 @@ _IN_GOSSIP: Final[Mapping[str, str]] = {
     "leaving": "it is leaving the cluster",
     "none": "gossip does not know it",
 }
+_EXPIRED: Final = "its certificate has ended"
 
 
-def by_autopilot(found: AutopilotState) -> Fields:
-    """The cluster as its leader sees it."""
-    voters = [server for server in found.servers if server.voter]
+def by_autopilot(found: AutopilotState, expired: Container[str] = ()) -> Fields:
+    """The cluster as its leader sees it. ``expired`` names the servers whose certificate has ended. Autopilot calls them healthy while
+    their old connections last, but they cannot take part in an election."""
     leader = next((server for server in found.servers if server.leader), None)
     last_index = leader.last_index if leader is not None else 0  # of autopilot's leader, this is the commit index
-    rows = [_server(server, last_index, found.configuration) for server in found.servers]
+    rows = [_server(server, last_index, found.configuration, is_expired=server.name in expired) for server in found.servers]
+    voters = [row for row in rows if row["voter"]]
+    healthy, needed = sum(row["healthy"] for row in voters), _quorum(len(voters))
+    can_lose = min(found.failure_tolerance, max(0, healthy - needed))
+    if len(voters) == 1:
+        text = "There is one server. While it is down, nothing can be written."
+    elif can_lose:
+        text = f"{can_lose} of {_count(len(voters))} may fail."
+    else:
+        text = f"{healthy} of {_count(len(voters))} are well, and {needed} are needed: none may fail."
     return {
-        **_verdict(len(voters), sum(server.healthy for server in voters), found.failure_tolerance, is_well=found.healthy),
+        "state": "passing" if found.healthy and all(row["healthy"] for row in rows) else "warning",
+        "from_leader": True,
+        "can_lose": can_lose,
+        "needed": needed,
+        "voters": len(voters),
+        "healthy_voters": healthy,
+        "text": text,
         "term": leader.last_term if leader is not None else 0,
         "leader": leader.name if leader is not None else "",
         "commit_index": last_index,
-        "reasons": [f"{row['name']}: {row['reason']}" for row in rows if row["reason"]],
+        "reasons": _reasons(rows),
         "servers": rows,
     }
 
 
-def by_gossip(servers: Sequence[Member], *, is_led: bool, shows_servers: bool) -> Fields:
-    """The cluster as the member list has it. ``is_led``: a leader is known."""
+def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led: bool, shows_servers: bool) -> Fields:
+    """The cluster without an answer of its leader. ``is_led``: a leader is known. The numbers that only the leader knows are 0."""
     present = [server for server in servers if server.status is not MemberStatus.LEFT]
-    alive = sum(server.status is MemberStatus.ALIVE for server in present)
-    rows = [_member(server) for server in present] if shows_servers else []
-    verdict = _verdict(len(present), alive, max(0, alive - _quorum(len(present))), is_well=alive == len(present))
+    rows = [_member(server, is_expired=server.name in expired) for server in present] if shows_servers else []
+    reasons, needed = _reasons(rows), _quorum(len(present))
     if not is_led:
-        text = f"No server leads, so nothing can be written. Alive: {alive} of {_count(len(present))}. Needed: {verdict['needed']}."
-        verdict |= {"state": "critical", "can_lose": 0, "text": text}
+        state, text = "critical", "No leader is known here, so nothing can be written."
+        if rows:
+            text += f" Alive: {sum(server.status is MemberStatus.ALIVE for server in present)} of {_count(len(rows))}. Needed: {needed}."
+    else:
+        why = "The leader does not answer" if shows_servers else "This token may not ask the leader (operator:read)"
+        state, text = "warning" if reasons else "unknown", f"{why}, so it is unknown how many servers may fail."
     return {
-        **verdict,
+        "state": state,
+        "from_leader": False,
+        "can_lose": 0,
+        "needed": needed,
+        "voters": len(present),
+        "healthy_voters": 0,
+        "text": text,
         "term": 0,
         "leader": "",
         "commit_index": 0,
-        "reasons": [f"{row['name']}: {row['reason']}" for row in rows if row["reason"]],
+        "reasons": reasons,
         "servers": rows,
     }
 
@@ -70,23 +96,8 @@ def member_counts(members: Sequence[Member]) -> Fields:
     return {"alive": states[MemberStatus.ALIVE], "failed": states[MemberStatus.FAILED], "left": left}
 
 
-def _verdict(voters: int, healthy: int, can_lose: int, *, is_well: bool) -> Fields:
-    """The fields that say how many servers may fail."""
-    needed = _quorum(voters)
-    if voters == 1:
-        text = "There is one server. While it is down, nothing can be written."
-    elif can_lose:
-        text = f"{can_lose} of {_count(voters)} may fail."
-    else:
-        text = f"{healthy} of {_count(voters)} are well, and {needed} are needed: none may fail."
-    return {
-        "state": "passing" if is_well else "warning",
-        "can_lose": can_lose,
-        "needed": needed,
-        "voters": voters,
-        "healthy_voters": healthy,
-        "text": text,
-    }
+def _reasons(rows: Sequence[Fields]) -> list[str]:
+    return [f"{row['name']}: {row['reason']}" for row in rows if row["reason"]]
 
 
 def _quorum(voters: int) -> int:
@@ -97,22 +108,23 @@ def _count(servers: int) -> str:
     return f"{servers} server{'' if servers == 1 else 's'}"
 
 
-def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration) -> Fields:
+def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfiguration, *, is_expired: bool) -> Fields:
     behind = max(0, last_index - server.last_index)
+    reason = _EXPIRED if is_expired else "" if server.healthy else server.reason or _reason(server, behind, limits)
     return {
         "id": server.id,
         "name": server.name,
         "address": server.address,
         "leader": server.leader,
         "voter": server.voter,
-        "healthy": server.healthy,
+        "healthy": not reason,
         "serf_status": server.serf_status,
         "version": server.version,
         "last_index": server.last_index,
         "behind": behind,
         "last_contact_ms": server.last_contact_ms,
         "stable_since_ms": server.stable_since_ns // 1_000_000,
-        "reason": "" if server.healthy else server.reason or _reason(server, behind, limits),
+        "reason": reason,
     }
 
 
@@ -127,21 +139,20 @@ def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration
     return f"no answer to the leader for {format_duration(round(server.last_contact_ms / 1000, 1))}"
 
 
-def _member(server: Member) -> Fields:
-    """A server of which only gossip is known."""
-    is_alive = server.status is MemberStatus.ALIVE
+def _member(server: Member, *, is_expired: bool) -> Fields:
+    """A server of which only gossip is known. Without a ``reason``, its health is unknown."""
     return {
         "id": server.tags.get("id", ""),
         "name": server.name,
         "address": server_address(server),
         "leader": False,
         "voter": True,
-        "healthy": is_alive,
+        "healthy": False,
         "serf_status": server.status.value,
         "version": server.tags.get("build", ""),
         "last_index": 0,
         "behind": 0,
         "last_contact_ms": None,
         "stable_since_ms": 0,
-        "reason": "" if is_alive else _IN_GOSSIP[server.status.value],
+        "reason": _IN_GOSSIP.get(server.status.value, _EXPIRED if is_expired else ""),
     }

@@ -8,15 +8,17 @@ from typing import Final, TypeAlias
 
 from rostra.access.levels import Resource
 from rostra.gateway.answer import VARY, Answer, Header, StreamedAnswer
-from rostra.gateway.catalog import render_json
+from rostra.gateway.catalog import render_encoded
 from rostra.gateway.compression import GZIP, accepts_gzip
 from rostra.gateway.console.events import gzipped, plain
+from rostra.gateway.console.hidden import filter_headers
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.places import Places
 from rostra.gateway.console.situation import Situation
 from rostra.gateway.console.watch import Watches
+from rostra.gateway.encoding import encode_json
 from rostra.gateway.request import Parameters, Request
 from rostra.gateway.settings import GatewaySettings
 from rostra.role_clients.catalog import ReadOptions
@@ -68,7 +70,9 @@ class ConsoleEndpoints:
         source = self._watched.get(name)
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watched)}")
-        question = name, _shared(request.parameters), request.rights.caller.visible_set(*READ)
+        caller = request.rights.caller
+        # Which locks a token sees may depend on the right to list keys, which a visible set does not include.
+        question = name, _shared(request.parameters), caller.visible_set(*READ), caller.permissions.digest() if name == "locks" else ""
         events = await self._watches.stream(name, question, partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
@@ -78,7 +82,8 @@ class ConsoleEndpoints:
         """The endpoint that shows the result of ``source`` as JSON."""
 
         async def show(request: Request) -> Answer:
-            return render_json(request, await source(request, AT_ONCE), self._settings)
+            fields = await source(request, AT_ONCE)
+            return render_encoded(request, encode_json(fields), self._settings, headers=filter_headers(fields["hidden"]))
 
         return show
 

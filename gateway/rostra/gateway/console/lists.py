@@ -1,6 +1,7 @@
 """Asks the servers for the lists of the console. Each method takes the parameters of its endpoint, and returns the fields of the JSON.
 
-The servers are asked for their present state (``STALE``), because the console must also show a cluster without a leader.
+The servers are asked for their present state (``STALE``), because the console must also show a cluster without a leader. Each answer
+says what limits it: ``known_leader`` is false if it may be old, and ``hidden`` names the resources of which the token may not read all.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from google.protobuf.message import Message
 from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
 from rostra.gateway.answer import HttpError
 from rostra.gateway.console import parameters as read
+from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields, answer_fields
 from rostra.gateway.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.request import Request
@@ -61,11 +63,11 @@ class Lists:
 
     async def services(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = console.ListServiceHealthRequest(window=read.window(request.parameters))
-        return await self._ask(request, lambda client: client.list_service_health(wanted, options))
+        return await self._ask(request, lambda client: client.list_service_health(wanted, options), service="", node="")
 
     async def nodes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = console.ListNodeHealthRequest(window=read.window(request.parameters), node=request.parameters.get("node"))
-        return await self._ask(request, lambda client: client.list_node_health(wanted, options))
+        return await self._ask(request, lambda client: client.list_node_health(wanted, options), service="", node=wanted.node)
 
     async def instances(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """The instances of a service or of a node, with what DNS says about them."""
@@ -73,37 +75,41 @@ class Lists:
         if not service and not node:
             raise HttpError(400, "Bad request: the parameter service or node is missing")
         wanted = console.ListInstancesRequest(window=read.window(request.parameters), service=service, node=node, id=instance)
-        fields = await self._ask(request, lambda client: client.list_instances(wanted, options))
+        fields = await self._ask(request, lambda client: client.list_instances(wanted, options), service=service, node=node)
         return {**fields, **await self._explain(request, service, fields["rows"])}
 
     async def changes(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = read.changes(request.parameters)
-        return await self._ask(request, lambda client: client.list_changes(wanted, options))
+        names = {} if wanted.kind == console.CHANGE_KIND_KEY else {"service": wanted.service, "node": wanted.node}
+        if wanted.kind in (console.CHANGE_KIND_UNSPECIFIED, console.CHANGE_KIND_KEY) and not (wanted.service or wanted.node):
+            names["key"] = ""
+        return await self._ask(request, lambda client: client.list_changes(wanted, options), **names)
 
     async def history(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         wanted = read.history(request.parameters)
-        return await self._ask(request, lambda client: client.get_service_history(wanted, options))
+        node = wanted.node if wanted.id else ""
+        return await self._ask(request, lambda client: client.get_service_history(wanted, options), service=wanted.service, node=node)
 
     async def impact(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         node = read.required(request.parameters, "node")
-        return await self._ask(request, lambda client: client.get_node_impact(node, options))
+        return await self._ask(request, lambda client: client.get_node_impact(node, options), service="", node="")
 
     async def locks(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """``next`` is escaped, because a key may be any bytes."""
         wanted = read.locks(request.parameters)
         answer = await self._message(request, lambda client: client.list_locks(wanted, options))
-        return {**await answer_fields(answer), "next": quote(answer.next)}
+        return {**await _fields(request, answer, key="", session=""), "next": quote(answer.next)}
 
     async def find(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         text, limit = read.required(request.parameters, "q"), read.limit(request.parameters, read.MAX_HITS)
-        return await self._ask(request, lambda client: client.find(text, limit, options))
+        return await self._ask(request, lambda client: client.find(text, limit, options), service="", node="", key="")
 
     async def overview(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """The servers' part of ``now``."""
-        return await self._ask(request, lambda client: client.get_overview(options))
+        return await self._ask(request, lambda client: client.get_overview(options), service="", node="", key="")
 
-    async def _ask(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]]) -> Fields:
-        return await answer_fields(await self._message(request, call))
+    async def _ask(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Message]], **names: str) -> Fields:
+        return await _fields(request, await self._message(request, call), **names)
 
     async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Answer]]) -> Answer:
         try:
@@ -143,3 +149,10 @@ class Lists:
                 return await self._dns.explain(service, instances, datacenter=datacenter)
         except (RostraError, TimeoutError):
             return dns_pb2.ExplainResponse()
+
+
+async def _fields(request: Request, answer: Message, **names: str) -> Fields:
+    """The fields of the JSON. ``names`` are those of ``hidden_from``. Only the servers know whether listing keys needs its own right."""
+    fields = await answer_fields(answer)
+    unlisted = ["key"] if fields.pop("hides_keys", False) else []
+    return {**fields, "hidden": sorted({*hidden_from(request, **names), *unlisted})}

@@ -12,6 +12,7 @@ from rostra.access.levels import Level, Resource
 from rostra.errors import NoPath
 from rostra.gateway.answer import Answer
 from rostra.gateway.catalog import render_encoded
+from rostra.gateway.console.hidden import filter_headers, hidden_from
 from rostra.gateway.encoding import encode_json, join_list
 from rostra.gateway.node_coordinates import NodeCoordinates
 from rostra.gateway.remote_datacenters import Datacenters, no_path, other_datacenter
@@ -65,7 +66,9 @@ class Places:
             async for name, coordinate in in_slices(sorted(coordinates.items(), key=lambda each: each[0]))
             if caller.allows(Resource.NODE, Level.READ, name)
         ]
-        return render_encoded(request, b'{"now_ms":%d,"nodes":%b}' % (time.time_ns() // 1_000_000, join_list(rows)), self._settings)
+        hidden = hidden_from(request, node="")
+        body = b'{"now_ms":%d,"nodes":%b,"hidden":%b}' % (time.time_ns() // 1_000_000, join_list(rows), encode_json(hidden))
+        return render_encoded(request, body, self._settings, headers=filter_headers(hidden))
 
     async def _here(self) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
         members, _ = await self._gossip.list_members()

@@ -8,11 +8,12 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.access.caller import Caller
 from rostra.access.levels import Level, Resource
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.autopilot import AutopilotApi
+from rostra.gateway.console.certificates import certificates, expired_servers
 from rostra.gateway.console.cluster import by_autopilot, by_gossip, in_short, member_counts
+from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.remote_datacenters import Datacenters, no_path
@@ -26,7 +27,7 @@ from rostra.role_clients.catalog import ReadOptions
 from rostra.views.reader import Reader
 
 ANSWER_S: Final = 2.0
-"""How long the leader's answer is waited for. Then the cluster is shown as gossip has it."""
+"""How long the leader and gossip are waited for. Then what they know is shown as unknown."""
 
 
 class Situation:
@@ -50,29 +51,43 @@ class Situation:
         self._settings = settings
 
     async def now(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
-        """What is wrong, and the cluster in a line."""
+        """What is wrong, and the cluster in a line. ``certificates`` is None if gossip does not tell, as for another datacenter."""
         overview = await self._lists.overview(request, options)
         names = [self._settings.datacenter]
         with contextlib.suppress(RostraError):
             names = list(await self._datacenters.list())
+        members = await self._members(request)
+        cluster = await self._cluster(request, members)
         return {
             **overview,
-            "cluster": in_short(await self.cluster(request)),
+            "cluster": in_short(cluster),
+            "certificates": None if members is None else certificates(_visible(members, request), time.time()),
             "node": self._settings.node_name,
             "datacenter": self._lists.elsewhere(request) or self._settings.datacenter,
             "datacenters": names,
+            "hidden": sorted({*overview["hidden"], *cluster["hidden"]}),
         }
 
     async def cluster(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """The servers and the number of members. The servers are listed only with ``operator:read``."""
         if options.wait_index:
             await asyncio.sleep(options.wait_s)  # nothing tells when it changes
-        datacenter = self._lists.elsewhere(request)
-        may_see = request.rights.caller.allows(Resource.OPERATOR, Level.READ)
+        return await self._cluster(request, await self._members(request))
+
+    async def _cluster(self, request: Request, members: Sequence[Member] | None) -> Fields:
+        datacenter, hidden = self._lists.elsewhere(request), hidden_from(request, node="", operator="")
+        may_see = "operator" not in hidden
         found = await self._ask_leader(datacenter) if may_see else None
-        counts, servers, is_led = await (self._elsewhere(request, datacenter) if datacenter else self._here(request.rights.caller))
-        cluster = by_autopilot(found) if found is not None else by_gossip(servers, is_led=is_led, shows_servers=may_see)
-        return {"index": 1, "now_ms": time.time_ns() // 1_000_000, **cluster, "members": counts}
+        counts, servers, is_led = await self._elsewhere(request, datacenter) if datacenter else self._here(request, members or ())
+        expired = expired_servers(servers, time.time())
+        return {
+            "index": 1,
+            "now_ms": time.time_ns() // 1_000_000,
+            **(by_autopilot(found, expired) if found is not None else by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)),
+            "members": counts,
+            "members_known": bool(datacenter) or members is not None,
+            "hidden": hidden,
+        }
 
     async def _ask_leader(self, datacenter: str) -> AutopilotState | None:
         """What autopilot knows; None if there is no leader, or if it does not answer."""
@@ -86,13 +101,20 @@ class Situation:
         except (RostraError, TimeoutError):
             return None
 
-    async def _here(self, caller: Caller) -> tuple[Fields, Sequence[Member], bool]:
+    async def _members(self, request: Request) -> Sequence[Member] | None:
+        """The members of the datacenter; None if it is another one, or if gossip does not answer."""
+        if self._lists.elsewhere(request):
+            return None
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return (await self._gossip.list_members())[0]
+        except (RostraError, TimeoutError):
+            return None
+
+    def _here(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
         """Counts of the members that the token may see, the servers, and whether one of them leads."""
-        members, _ = await self._gossip.list_members()
         servers = [member for member in members if is_server(member.tags, self._settings.datacenter)]
-        if not caller.allows_all(Resource.NODE, Level.READ, ""):
-            members = [member for member in members if caller.allows(Resource.NODE, Level.READ, member.name)]
-        return member_counts(members), servers, self._reader.contact.known_leader
+        return member_counts(_visible(members, request)), servers, self._reader.contact.known_leader
 
     async def _elsewhere(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:
         """The same for another datacenter, whose gossip does not come here: its catalog knows which nodes failed."""
@@ -104,3 +126,10 @@ class Situation:
             host, _, port = address.rpartition(":")
             servers.append(Member(address, host.strip("[]"), int(port), {"port": port}, MemberStatus.ALIVE, 0))
         return counts, servers, overview["known_leader"]
+
+
+def _visible(members: Sequence[Member], request: Request) -> Sequence[Member]:
+    caller = request.rights.caller
+    if caller.allows_all(Resource.NODE, Level.READ, ""):
+        return members
+    return [member for member in members if caller.allows(Resource.NODE, Level.READ, member.name)]

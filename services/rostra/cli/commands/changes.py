@@ -13,7 +13,7 @@ from typing import Any, Final, NoReturn
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, answers, clock, first_line
+from rostra.cli.console_data import Row, answers, clock, first_line, limits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_text
@@ -73,11 +73,14 @@ def _show(api: Api, options: Namespace) -> None:
     since_ms = time_ms(options.since) if options.since else 0
     parts = _ask(api, {**wanted, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
     newest = parts[0]
+    limited = limits(newest)
     if newest["reaches_ms"] > (since_ms or newest["now_ms"] - last_ms):
-        complain(f"The server remembers only the changes since {clock(newest['reaches_ms'])}.")
+        limited.append(f"The server remembers only the changes since {clock(newest['reaches_ms'])}.")
+    for text in limited:
+        complain(text)
     rows = _in_order(parts)
     if not rows and not options.follow and options.format == "pretty":
-        complain("Nothing changed in this time.")
+        complain("No change is visible in this time." if limited else "Nothing changed in this time.")
     if options.format == "json" and not options.follow:
         print_json(rows)
         return
@@ -88,7 +91,7 @@ def _show(api: Api, options: Namespace) -> None:
 
 def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], format: str) -> NoReturn:  # noqa: A002 (the flag)
     """Prints the changes after the answer ``newest``. What fails on the way is tried again."""
-    index, seen_ms = newest["index"], newest["now_ms"]
+    index, seen_ms, limited = newest["index"], newest["now_ms"], limits(newest)
     while True:
         time.sleep(FOLLOW_S)
         try:
@@ -97,6 +100,10 @@ def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], form
             complain(f"{error}; next attempt in {RETRY_S:g} s")
             time.sleep(RETRY_S)
             continue
+        before, limited = limited, limits(parts[0])
+        for text in limited:
+            if text not in before:
+                complain(text)
         _print([row for row in _in_order(parts) if row["index"] > index], format)
         index, seen_ms = max(index, parts[0]["index"]), parts[0]["now_ms"]
 

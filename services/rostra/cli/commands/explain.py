@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, answers, clock, duration, first_line
+from rostra.cli.console_data import Row, answers, clock, duration, first_line, limits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_json, print_table, print_text
+from rostra.cli.output import complain, print_json, print_table, print_text
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 COLOURS: Final = {"no": "red", "partly": "yellow", "yes": "green"}
@@ -25,10 +25,12 @@ MEMBER_CHECK: Final = "serfHealth"
 """Each node with an agent has it."""
 LIMIT: Final = "limit"
 """The reason that is the same for all instances."""
+UNKNOWN: Final = "unknown"
 REASONS: Final = {
     "no_address": 'the address "{detail}" is neither an IP address nor a host name',
     "name": "no DNS question can name the service",
     "hidden": "the agent's token for DNS may not read it, or the agent has yet to hear of it",
+    UNKNOWN: "the agent's DNS did not tell",
     "host_name": "its address is a host name, so only SRV answers always have it",
     "address_type": "it has no {detail} record, and others have one",
     "weight": "its weight is 0, so it comes after all others",
@@ -47,8 +49,8 @@ def run(arguments: Sequence[str]) -> int:
 
             rostra explain web
 
-        The exit code is 0 if DNS has at least one instance, and 2 if it has none. To see why a token may not do something, use
-        rostra acl explain.
+        The exit code is 0 if DNS has at least one instance, and 2 if it has none. Only instances that the token may read count, and
+        a line on standard error says if it may hide some. To see why a token may not do something, use rostra acl explain.
         """,
         arguments="SERVICE",
         arguments_max=1,
@@ -67,16 +69,19 @@ def _explain(api: Api, service: str, options: Namespace) -> int:
     parts = _explained(api, service)
     first = parts[0]
     rows = list({(row["node"], row["id"]): row for part in parts for row in part["rows"]}.values())
+    for text in (limited := limits(first)):
+        complain(text)
     if not rows:
-        raise NotFound(_unknown(api, service))
+        raise NotFound(f'No instance of "{service}" is visible' if limited else _unknown(api, service))
     rows.sort(key=lambda row: (_is_answered(row), not _reason(row)))
     answered = sum(map(_is_answered, rows))
     shown = rows if options.all else [row for row in rows if _reason(row) not in ("", LIMIT)]
     if options.format == "json":
         named = {"service": service, "dns_name": first["dns_name"], "dns_ttl_s": first["dns_ttl_s"]}
-        print_json({**named, "total": len(rows), "dns_answered": answered, "rows": shown})
+        limiting = {name: first[name] for name in ("hidden", "known_leader") if name in first}
+        print_json({**named, **limiting, "total": len(rows), "dns_answered": answered, "rows": shown})
     else:
-        print_text(_summary(service, first["dns_name"], rows, answered))
+        print_text(_summary(service, first, rows, answered))
         if shown:
             print_text("\n")
             print_table([HEADER, *(_cells(row, first["now_ms"]) for row in shown)], COLOURS)
@@ -105,9 +110,11 @@ def _unknown(api: Api, service: str) -> str:
     return f'There is no service "{service}"; {hint}'
 
 
-def _summary(service: str, name: str, rows: Sequence[Row], answered: int) -> str:
-    instances = "instance is" if len(rows) == 1 else "instances are"
-    text = f"{service}: {answered} of {len(rows)} {instances} in DNS{f' ({name})' if name else ''}\n"
+def _summary(service: str, first: Mapping[str, Any], rows: Sequence[Row], answered: int) -> str:
+    instances = f"{'visible ' if first.get('hidden') else ''}{'instance is' if len(rows) == 1 else 'instances are'}"
+    name, unknown = first["dns_name"], sum(row["dns"] is None for row in rows)
+    text = f"{service}: {answered} of {len(rows)} {instances} in DNS{f' ({name})' if name else ''}"
+    text += f"; unknown for {unknown}\n" if unknown else "\n"
     limit = next((row["dns"]["detail"] for row in rows if _reason(row) == LIMIT), "")
     return f"{text}Not every answer has all of them: {limit}\n" if limit else text
 
@@ -118,7 +125,7 @@ def _is_answered(row: Row) -> bool:
 
 def _reason(row: Row) -> str:
     """The reason why not every answer has the instance, as a word; empty: every answer has it."""
-    return "hidden" if row["dns"] is None else str(row["dns"]["reason"])
+    return UNKNOWN if row["dns"] is None else str(row["dns"]["reason"])
 
 
 def _cells(row: Row, now_ms: int) -> list[str]:
@@ -126,7 +133,7 @@ def _cells(row: Row, now_ms: int) -> list[str]:
     check = next((check for check in row["checks"] if check["id"] == detail), None) if reason in ("critical", "warning") else None
     since_ms = (check or row)["since_ms"]
     since = f"{clock(since_ms)} ({duration(now_ms - since_ms)})" if since_ms else ""
-    in_dns = ("partly" if reason else "yes") if _is_answered(row) else "no"
+    in_dns = ("partly" if reason else "yes") if _is_answered(row) else UNKNOWN if reason == UNKNOWN else "no"
     text = _state(check, reason) if check else REASONS[reason].format(detail=detail) if reason in REASONS else reason or row["state"]
     host = f"[{row['address']}]" if ":" in row["address"] else row["address"]
     node = row["node"] if any(check["id"] == MEMBER_CHECK for check in row["checks"]) else f"{row['node']} (no agent)"

@@ -4,14 +4,14 @@
 import { change, review } from "./dialogs.js";
 import { h } from "./dom.js";
 import { go } from "./app.js";
-import { losses } from "./impact.js";
-import { curl, quoted } from "./parts.js";
+import { lockLines, losses } from "./impact.js";
+import { curl, hiddenNotice, quoted } from "./parts.js";
 import { to, toService } from "./routes.js";
 import { agent, withQuery, write } from "./server.js";
 import { t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
-/** @typedef {import("./impact.js").Loss} Loss */
+/** @typedef {import("./impact.js").Losses} Losses */
 
 const IN_MAINTENANCE = /^_(node|service)_maintenance/;
 
@@ -21,7 +21,7 @@ export const hasAgent = (checks) => checks.some(({ id }) => id === "serfHealth")
 /** Whether the agent of this page keeps the node's services. @param {Page} page @param {string} node */
 const isOwn = (page, node) => node === agent.node && page.route.dc === agent.datacenter;
 
-/** Takes an instance out of use, or back. `loss` is what its service loses: undefined before it is known, null if nobody says it. @param {Page} page @param {any} instance @param {Loss[] | null | undefined} loss */
+/** Takes an instance out of use, or back. `loss` is what its service loses: undefined before it is known. @param {Page} page @param {any} instance @param {Losses | undefined} loss */
 export function instanceMaintenance(page, { node, id, checks }, loss) {
   if (!hasAgent(checks)) return null;
   const isOn = checks.some((/** @type {any} */ check) => !check.of_node && IN_MAINTENANCE.test(check.id));
@@ -29,7 +29,7 @@ export function instanceMaintenance(page, { node, id, checks }, loss) {
   return maintenance(page, { isOn, node, name: id, path, flag: ` -service=${quoted(id)}`, loss });
 }
 
-/** Takes all instances of a node out of use, or back. @param {Page} page @param {string} node @param {any[]} checks @param {Loss[] | null | undefined} loss */
+/** Takes all instances of a node out of use, or back. @param {Page} page @param {string} node @param {any[]} checks @param {Losses | undefined} loss */
 export const nodeMaintenance = (page, node, checks, loss) =>
   maintenance(page, {
     isOn: checks.some(({ id }) => IN_MAINTENANCE.test(id)),
@@ -40,7 +40,7 @@ export const nodeMaintenance = (page, node, checks, loss) =>
     loss,
   });
 
-/** @param {Page} page @param {{isOn: boolean, node: string, name: string, path: string, flag: string, loss: Loss[] | null | undefined}} what */
+/** @param {Page} page @param {{isOn: boolean, node: string, name: string, path: string, flag: string, loss: Losses | undefined}} what */
 function maintenance(page, { isOn, node, name, path, flag, loss }) {
   const isHere = isOwn(page, node);
   const begin = () =>
@@ -80,7 +80,7 @@ export function deregister(page, { service, node, id, checks }) {
   return change(t("act.deregister"), begin);
 }
 
-/** Removes what a dead node left. A living one would register itself again. @param {Page} page @param {any} node @param {any[]} instances @param {any[]} locks */
+/** Removes what a dead node left. A living one would register itself again. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
   const { dc } = page.route;
   const body = { Datacenter: dc, Node: name };
@@ -92,7 +92,8 @@ export function removeNode(page, { name, kind, instances: count }, instances, lo
       changes: [
         h("p", null, t("act.remove_effect", { count })),
         h("ul", null, instances.map(({ service, id }) => h("li", null, id === service ? id : `${id} (${service})`))),
-        locks.length > 0 && h("p", null, t("impact.locks"), " ", locks.map(({ key }) => key).join(", ")),
+        hiddenNotice(page.data),
+        h("ul", { class: "impact" }, lockLines(locks, name)),
         h("p", { class: "quiet" }, t(kind ? "act.remove_returns" : "act.remove_catalog")),
         !isHere && h("p", null, t("act.there_dc", { dc })),
       ],

@@ -11,7 +11,8 @@ const TYPES = ["SRV", "A", "AAAA"];
 const EVERY_S = 10;
 
 /** The name that the page's service has in DNS. @param {Page} page */
-export const dnsName = (page) => page.data.dns_name || `${page.route.names.service}.service.${agent.domain}`;
+export const dnsName = ({ data, route: { names, dc } }) =>
+  data.dns_name || `${names.service}.service.${dc && dc !== agent.datacenter ? `${dc}.` : ""}${agent.domain}`;
 
 /** The answers for the page's service: their number, and on a click the records. @param {Page} page */
 export function answers(page) {
@@ -21,12 +22,12 @@ export function answers(page) {
     return { type, path, ...(path ? page.load(path, { every_s: EVERY_S, by: askDns }) : { answer: undefined, failure: null }) };
   });
   if (!found[0]?.path) return h("p", { class: "quiet" }, t("dns.no_name", { name }));
-  const short = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? number(answer.answers.length) : "…"}`);
-  const ttl = t("dns.ttl", { count: page.data.dns_ttl_s });
+  const short = found.map(({ type, answer, failure }) => ` ${type} ${failure ? "?" : answer ? count(answer) : "…"}`);
+  const ttl = page.data.dns_name && ` · ${t("dns.ttl", { count: page.data.dns_ttl_s })}`;
   return h(
     "details",
     { class: "dns" },
-    h("summary", null, t("dns.says", { name }), h("b", null, short.join(" ·")), ` · ${ttl}`),
+    h("summary", null, t("dns.says", { name }), h("b", null, short.join(" ·")), ttl),
     h(
       "div",
       { class: "records" },
@@ -34,6 +35,9 @@ export function answers(page) {
     ),
   );
 }
+
+/** The number of records. A code such as SERVFAIL does not say that there are none. @param {import("./dns.js").DnsAnswer} answer */
+const count = ({ code, answers }) => (["NOERROR", "NXDOMAIN"].includes(code) ? number(answers.length) : code);
 
 /** @param {import("./dns.js").DnsAnswer} answer @param {any} failure @param {string} label */
 function records({ code, answers, more }, failure, label) {

@@ -1,7 +1,7 @@
 // The frame around all pages: head, find, the way from an address to a page, and its updates.
 
 import { h, render } from "./dom.js";
-import { news } from "./parts.js";
+import { hiddenNotice, hides, news } from "./parts.js";
 import { chooseDatacenter, routeOf } from "./routes.js";
 import { agent, assets, Failure, get, sleep, token, withQuery } from "./server.js";
 import { follow } from "./streams.js";
@@ -13,18 +13,21 @@ import { hasWords, language, t } from "./words.js";
 
 /**
  * A module in pages/ exports this as its default. `source` names the list that the page follows, and its parameters. `heading` is what the
- * main heading says once there is an answer, if it follows a list; without it, the title.
+ * main heading says once there is an answer, if it follows a list; without it, the title. `sums` names the resources whose states
+ * the page adds up: if the token hides some, no tick is certain.
  * @typedef {{
  *   title: (route: Route) => string,
  *   source?: (route: Route) => {list: string, parameters: Record<string, any>},
  *   heading?: (page: Page) => Child,
  *   view: (page: Page) => Child,
+ *   sums?: string[],
  * }} PageModule
  */
 
 const REDRAW_MS = 250;
 const TICK_MS = 10_000;
 const MOST_TRIES = 8;
+const RETRY_S = 5;
 
 /** One visit to a page: its answer, and what the view remembers between updates. */
 export class Page {
@@ -116,8 +119,20 @@ export class Page {
       if (signal.aborted) return;
       entry.failure = error instanceof Failure ? error : new Failure(0, String(error));
     }
-    if (every_s && this.loaded.get(path) === entry) entry.timer = setTimeout(() => this.fetch(path, entry, every_s, by), every_s * 1000);
+    const pause_s = entry.failure && isPart(path) ? RETRY_S : every_s;
+    if (pause_s && this.loaded.get(path) === entry) entry.timer = setTimeout(() => this.fetch(path, entry, every_s, by), pause_s * 1000);
     this.update();
+  }
+
+  /** Why a further list that the view has asked for is missing or old, or null. */
+  get lacking() {
+    return [...this.loaded].find(([path, { failure }]) => failure && isPart(path))?.[1].failure ?? null;
+  }
+
+  /** Whether the page cannot vouch for a tick: what it shows is old, or a sum of only some entries. */
+  get isUnsure() {
+    const { sums } = this.module;
+    return !!(this.failure || this.lacking) || this.data?.known_leader === false || (!!sums && hides(this.data, ...sums));
   }
 
   /** Loads the answers whose path begins so again, after a write. @param {string} [prefix] */
@@ -156,6 +171,9 @@ export class Page {
   }
 }
 
+/** Whether the path is a list for the content of a page. The head says itself if the cluster is unknown. @param {string} path */
+const isPart = (path) => path.startsWith("/v1/console/") && !path.startsWith("/v1/console/cluster");
+
 /** @type {Page | null} */
 let visible = null;
 /** Draws the head of the page. @type {(page: Page | null) => Child} */
@@ -180,7 +198,8 @@ export function draw() {
   drawn_ms = performance.now();
   const app = /** @type {Element} */ (document.getElementById("app"));
   const page = visible;
-  render(app, head(page), h("main", { id: "main", key: page?.route.url.pathname ?? "none" }, page ? content(page) : t("error.page")));
+  const main = { id: "main", key: page?.route.url.pathname ?? "none", class: page?.isUnsure ? "unsure" : null };
+  render(app, head(page), h("main", main, page ? content(page) : t("error.page")));
 }
 
 /** @param {Page} page @returns {Child} */
@@ -190,9 +209,16 @@ function content(page) {
   if (page.module.source && !page.data) {
     return [title, h("p", { class: "notice" }, page.failure ? explain(page.failure) : t("live.loading"))];
   }
-  const lost = page.failure &&
-    h("p", { class: "notice", role: "status" }, t("live.lost", { time: exactly(page.lost_ms, false) }), " ", explain(page.failure));
-  return [title, lost, h("div", { class: page.failure ? "old content" : "content" }, page.module.view(page)), news(page)];
+  const view = h("div", { key: "content", class: page.failure ? "old content" : "content" }, page.module.view(page));
+  return [title, h("div", { key: "limits", role: "status" }, oldNotice(page), hiddenNotice(page.data)), view, news(page)];
+}
+
+/** Says why the page may not show the present state; false if it does. @param {Page} page */
+function oldNotice({ failure, lost_ms, lacking, data }) {
+  const notice = (/** @type {string[]} */ ...words) => h("p", { class: "notice" }, words.join(" "));
+  if (failure) return notice(t("live.lost", { time: exactly(lost_ms, false) }), explain(failure));
+  if (data?.known_leader === false) return notice(t("live.no_leader"));
+  return !!lacking && notice(t("live.part"), explain(lacking));
 }
 
 /** A failed request in words. @param {Failure} failure */

@@ -1,10 +1,10 @@
 // The head of every page: menu, find, the state of the cluster and of the connection.
 
-import { go } from "./app.js";
+import { explain, go } from "./app.js";
 import { h } from "./dom.js";
-import { badge, mark } from "./parts.js";
+import { badge, hides, loadCluster, mark, nothingIn } from "./parts.js";
 import { to, toInstance, toKey, toNode, toService, toSettings } from "./routes.js";
-import { agent, get, token, withQuery } from "./server.js";
+import { agent, Failure, get, token, withQuery } from "./server.js";
 import { clockDifference_s, exactly, now, zone } from "./times.js";
 import { t } from "./words.js";
 
@@ -15,7 +15,6 @@ const MENU = ["now", "services", "nodes", "changes", "cluster", "map", "keys", "
 const PLACES = { service: "services", instance: "services", node: "nodes" };
 /** @type {Record<string, string>} */
 const PATHS = { keys: "kv/", access: "acls/" };
-const CLUSTER_S = 15;
 const MOST_CLOCK_S = 5;
 
 /** @param {Page | null} page */
@@ -51,13 +50,14 @@ function datacenters(page) {
 
 /** The state of the cluster and of this page's connection. @param {Page} page */
 function status(page) {
-  const { answer, failure } = page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_S });
+  const { answer, failure } = loadCluster(page);
   const connection = page.failure ? badge("critical", t("live.off")) : h("span", null, t(page.paused ? "live.paused" : "live.live"));
+  const cluster = failure || page.failure ? { state: "unknown" } : answer;
   const ahead = clockDifference_s();
   return h(
     "p",
     { class: "status" },
-    answer && !failure && h("a", { href: to("cluster") }, mark(answer.state), " ", clusterWords(answer)),
+    cluster && h("a", { href: to("cluster") }, mark(cluster.state), " ", clusterWords(cluster)),
     page.module.source && connection,
     page.module.source && h("button", { class: "plain", onclick: () => page.pause() }, t(page.paused ? "live.resume" : "live.pause")),
     token.get() && h("button", { class: "plain", onclick: forgetToken }, t("nav.forget")),
@@ -75,20 +75,23 @@ function forgetToken() {
 /** @param {any} cluster */
 function clusterWords(cluster) {
   if (cluster.state === "critical") return t("cluster.no_leader");
+  if (cluster.state === "unknown") return t("cluster.unknown");
+  if (cluster.state === "warning" && (cluster.can_lose || !cluster.from_leader)) return t("cluster.not_well");
   return cluster.can_lose ? t("cluster.may_lose", { count: cluster.can_lose }) : t("cluster.may_lose_none");
 }
 
 // --- find: typing does not wait for the page, so its state is here ---
 
-/** @type {{text: string, hits: any[] | null, chosen: number, open: boolean}} */
-const found = { text: "", hits: null, chosen: 0, open: false };
+/** @type {{text: string, answer: any, failure: Failure | null, chosen: number, open: boolean}} */
+const found = { text: "", answer: null, failure: null, chosen: 0, open: false };
 let asked = new AbortController();
 /** The answer for what is in the field now. */
 let answered = Promise.resolve();
 
 /** @param {Page | null} page */
 function find(page) {
-  const options = found.hits?.map((hit, at) =>
+  const { answer, failure } = found;
+  const options = /** @type {any[] | undefined} */ (answer?.hits)?.map((hit, at) =>
     h(
       "a",
       {
@@ -109,11 +112,12 @@ function find(page) {
       ),
     )
   );
-  const isOpen = found.open && found.text !== "" && options !== undefined;
-  const nothing = options && !options.length && h("p", null, t("find.nothing", { text: found.text }));
+  const isOpen = found.open && found.text !== "" && !!(answer || failure);
+  const nothing = !options?.length && h("p", null, failure ? explain(failure) : nothingIn(answer, t("find.nothing", { text: found.text })));
+  const isUnsure = answer?.known_leader === false || hides(answer, "node");
   return h(
     "div",
-    { class: "find" },
+    { class: isUnsure ? "find unsure" : "find" },
     h("input", {
       id: "find",
       type: "search",
@@ -129,7 +133,11 @@ function find(page) {
       onkeydown: (/** @type {KeyboardEvent} */ event) => keydown(event, page),
       onfocus: () => ((found.open = true), page?.update()),
     }),
-    h("div", { id: "hits", role: "listbox", "aria-label": t("find.label"), hidden: !isOpen }, isOpen && (nothing || options)),
+    h(
+      "div",
+      { id: "hits", role: "listbox", "aria-label": t("find.label"), hidden: !isOpen },
+      isOpen && (nothing || [options, hides(answer) && h("p", { class: "quiet" }, t("find.hidden"))]),
+    ),
   );
 }
 
@@ -149,17 +157,17 @@ async function search(text, page) {
   asked = new AbortController();
   const { signal } = asked;
   try {
-    const answer = found.text ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: found.text }), signal) : { hits: null };
-    if (!signal.aborted) Object.assign(found, { hits: answer.hits, chosen: 0 });
-  } catch {
-    if (!signal.aborted) found.hits = null;
+    const answer = found.text ? await get(withQuery("/v1/console/find", { dc: page?.route.dc, q: found.text }), signal) : null;
+    if (!signal.aborted) Object.assign(found, { answer, failure: null, chosen: 0 });
+  } catch (error) {
+    if (!signal.aborted) Object.assign(found, { answer: null, failure: error instanceof Failure ? error : new Failure(0, String(error)) });
   }
   page?.update();
 }
 
 /** @param {KeyboardEvent} event @param {Page | null} page */
 function keydown(event, page) {
-  const count = found.hits?.length ?? 0;
+  const count = found.answer?.hits.length ?? 0;
   const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
   if (event.key === "Escape") close();
   // The hits on the screen may still be those of the first letters.
@@ -171,7 +179,7 @@ function keydown(event, page) {
 }
 
 async function openChosen() {
-  const hit = found.hits?.[found.chosen];
+  const hit = found.answer?.hits[found.chosen];
   if (!hit) return;
   const field = /** @type {HTMLInputElement} */ (document.getElementById("find"));
   field.value = "";

@@ -2,10 +2,10 @@
 
 import { h } from "./dom.js";
 import { toSettings } from "./routes.js";
-import { agent, apiAddress, token } from "./server.js";
+import { agent, apiAddress, token, withQuery } from "./server.js";
 import { rowKey, ROWS } from "./streams.js";
 import { now } from "./times.js";
-import { number, t } from "./words.js";
+import { language, number, t } from "./words.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {import("./dom.js").Child} Child */
@@ -171,16 +171,37 @@ export function select(any, chosen, options, onchange, label) {
   );
 }
 
-/** Says that a list may be empty only because no token was entered; false if that cannot be. */
+/** Whether the token may hide entries of one of these resources in an answer; without any, of whatever. @param {any} answer @param {...string} resources */
+export const hides = (answer, ...resources) =>
+  (answer?.hidden ?? []).some((/** @type {string} */ resource) => !resources.length || resources.includes(resource));
+
+/** Says that the token may hide entries of an answer; false if it hides none. @param {any} answer */
+export function hiddenNotice(answer) {
+  if (!hides(answer)) return false;
+  const kinds = new Intl.ListFormat(language).format(answer.hidden.map((/** @type {string} */ resource) => t(`hidden.${resource}`)));
+  return withoutToken() || h("p", { class: "notice" }, t("hidden.notice", { kinds }));
+}
+
+/** The words that there is nothing, unless the token may hide something. @param {any} answer @param {string} words */
+export const nothingIn = (answer, words) => (hides(answer) ? t("hidden.nothing") : words);
+
+/** Says that no token was entered; false if one was, or if none is needed. */
 export const withoutToken = () =>
   agent.acl && !token.get() &&
   h("p", { class: "notice" }, t("access.no_token"), " ", h("a", { href: toSettings() }, t("access.enter_token")));
 
+const CLUSTER_S = 15;
+
+/** The state of the cluster, for the head and for pages. @param {Page} page */
+export const loadCluster = (page) => page.load(withQuery("/v1/console/cluster", { dc: page.route.dc }), { every_s: CLUSTER_S });
+
 const REGISTER = "rostra services register -name=web -port=8080";
 
-/** What to do with an empty catalog. */
-export const firstService = () =>
-  withoutToken() || h("div", { class: "empty" }, h("p", null, t("services.none")), h("pre", null, REGISTER));
+/** What to do with an empty catalog. @param {any} answer */
+export const firstService = (answer) =>
+  hides(answer, "service", "node")
+    ? h("p", { class: "empty" }, t("hidden.nothing"))
+    : h("div", { class: "empty" }, h("p", null, t("services.none")), h("pre", null, REGISTER));
 
 /** A button that copies the text. Where the browser has no clipboard, the text is shown selected. @param {Page} page @param {string} words @param {string} text */
 export function copy(page, words, text) {

@@ -1,6 +1,5 @@
 // The health of a service or an instance over time, as a drawing and as text.
 
-import { explain } from "./app.js";
 import { h } from "./dom.js";
 import { together, total } from "./health.js";
 import { withQuery } from "./server.js";
@@ -28,7 +27,7 @@ const SAID = 8;
 export function history(page, of, usual) {
   const chosen = page.route.query.get("last") ?? "";
   const last = chosen in SPANS ? chosen : usual;
-  const { answer, failure } = page.load(withQuery("/v1/console/history", { dc: page.route.dc, ...of, last }), { every_s: EVERY_S });
+  const { answer } = page.load(withQuery("/v1/console/history", { dc: page.route.dc, ...of, last }), { every_s: EVERY_S });
   const choice = (/** @type {string} */ span) =>
     h(
       "button",
@@ -39,9 +38,7 @@ export function history(page, of, usual) {
     "div",
     { class: "history" },
     h("span", { class: "choices", role: "group", "aria-label": t("history.span") }, Object.keys(SPANS).map(choice)),
-    answer
-      ? strip(answer.steps, answer.reaches_ms, now(), SPANS[last] ?? 0)
-      : h("div", { class: "strip quiet" }, failure && explain(failure)),
+    answer ? strip(answer.steps, answer.reaches_ms, now(), SPANS[last] ?? 0) : h("div", { class: "strip quiet" }),
   );
 }
 

@@ -1,7 +1,7 @@
 // What happened, the newest first.
 
 import { h } from "../dom.js";
-import { badge, copy, curl, mark, select } from "../parts.js";
+import { badge, copy, curl, mark, nothingIn, select } from "../parts.js";
 import { toInstance, toKey, toNode, toService } from "../routes.js";
 import { clock, duration, exactly, now } from "../times.js";
 import { t } from "../words.js";
@@ -24,7 +24,7 @@ export default {
     return [
       fields(page),
       bars(page),
-      rows.length ? h("ol", { class: "changes" }, rows.map(line)) : h("p", { class: "empty" }, t("changes.none")),
+      rows.length ? h("ol", { class: "changes" }, rows.map(line)) : h("p", { class: "empty" }, nothingIn(page.data, none(page))),
       next > 0 && h("button", { onclick: () => page.ask({ before: next }) }, t("changes.older")),
       " ",
       page.route.query.has("before") && h("button", { onclick: () => page.ask({ before: "" }) }, t("changes.newest")),
@@ -35,6 +35,13 @@ export default {
     ];
   },
 };
+
+/** That nothing changed, as far back as the server remembers. @param {Page} page */
+function none({ data: { now_ms, reaches_ms }, route }) {
+  const [, count, unit] = /^(\d+)([mh])$/.exec(route.query.get("last") ?? SPANS[1]) ?? [];
+  const remembersAll = reaches_ms <= now_ms - Number(count) * (unit === "h" ? 3_600_000 : 60_000);
+  return remembersAll ? t("changes.none") : t("changes.none_since", { time: clock(reaches_ms) });
+}
 
 /** @param {Page} page */
 function fields(page) {
@@ -107,10 +114,10 @@ function subject({ kind, node, service, id, count }) {
 }
 
 /** @param {any} change */
-function happened({ kind, before, after, instances }) {
+function happened({ kind, before, after, instances, removed }) {
   const more = instances > 1 ? h("span", { class: "quiet" }, ` ${t("changes.instances", { count: instances })}`) : null;
   if (kind === "check" && before && after) return [badge(before), " → ", badge(after), more];
   if (kind === "check") return [after ? [t("changes.begun"), " ", badge(after)] : t("changes.removed"), more];
-  if (kind === "key") return t(after === "" && before === "" ? "changes.written" : "changes.removed");
+  if (kind === "key") return t(removed ? "changes.removed" : "changes.written");
   return [after ? [mark(after), " ", t("changes.registered")] : t("changes.removed"), more];
 }

@@ -1,7 +1,7 @@
 // The servers: how far each log is, how many may fail, and why a server is not well.
 
 import { h } from "../dom.js";
-import { badge, copy, curl, mark, table } from "../parts.js";
+import { badge, copy, curl, hides, mark, table } from "../parts.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
 
@@ -12,12 +12,17 @@ export default {
   title: () => t("nav.cluster"),
   source: () => ({ list: "cluster", parameters: {} }),
   view(page) {
-    const { state, servers, reasons, members, term, can_lose, needed, voters } = page.data;
+    const { state, servers, reasons, members, members_known, from_leader, term, can_lose, needed, voters } = page.data;
     return [
       h("p", { class: "verdict" }, mark(state), " ", t(verdict(page.data), { count: can_lose, needed, voters })),
       reasons.length > 0 && h("ul", null, reasons.map((/** @type {string} */ reason) => h("li", null, reason))),
-      servers.length ? logs(page) : h("p", { class: "notice" }, t("cluster.no_details")),
-      h("ul", { class: "facts" }, h("li", null, t("cluster.term", { term })), h("li", null, t("cluster.members", members))),
+      servers.length > 0 && logs(page),
+      h(
+        "ul",
+        { class: "facts" },
+        from_leader && h("li", null, t("cluster.term", { term })),
+        h("li", null, members_known ? t("cluster.members", members) : t("cluster.no_members")),
+      ),
       copy(page, t("copy.command"), "rostra operator raft list-peers"),
       " ",
       copy(page, t("copy.curl"), curl("/v1/operator/autopilot/health")),
@@ -26,16 +31,18 @@ export default {
 };
 
 /** @param {any} cluster */
-function verdict({ state, can_lose, voters }) {
+function verdict(cluster) {
+  const { state, from_leader, can_lose, voters } = cluster;
   if (state === "critical") return "cluster.says_none";
+  if (!from_leader) return hides(cluster, "operator") ? "cluster.no_details" : "cluster.says_unknown";
   if (voters === 1) return "cluster.says_single";
   return can_lose ? "cluster.says_spare" : "cluster.says_tight";
 }
 
-/** How far each server's log is, beside the longest. @param {Page} page */
+/** The state of each server and, if the leader has told, how far its log is beside the longest. @param {Page} page */
 function logs(page) {
-  const { servers } = page.data;
-  const columns = [
+  const { servers, from_leader } = page.data;
+  const always = [
     {
       title: t("cluster.server"),
       cell: (
@@ -45,8 +52,11 @@ function logs(page) {
     {
       title: t("services.state"),
       class: "tight",
-      cell: (/** @type {any} */ server) => badge(server.healthy ? "passing" : "critical", server.reason || t("cluster.well")),
+      cell: (/** @type {any} */ server) =>
+        server.reason ? badge("critical", server.reason) : server.healthy ? badge("passing", t("cluster.well")) : badge("unknown"),
     },
+  ];
+  const ofLeader = [
     { title: t("cluster.log"), class: "log", narrow: false, cell: (/** @type {any} */ server) => progress(server, servers) },
     { title: t("cluster.behind"), class: "number", cell: (/** @type {any} */ server) => number(server.behind) },
     {
@@ -57,8 +67,9 @@ function logs(page) {
       ) => (server.leader ? "–" : server.last_contact_ms === null ? t("cluster.never") : `${server.last_contact_ms} ms`),
     },
     { title: t("cluster.stable"), class: "number", narrow: false, cell: (/** @type {any} */ server) => since(server.stable_since_ms) },
-    { title: t("cluster.version"), narrow: false, cell: (/** @type {any} */ server) => server.version },
   ];
+  const version = { title: t("cluster.version"), narrow: false, cell: (/** @type {any} */ server) => server.version };
+  const columns = [...always, ...(from_leader ? ofLeader : []), version];
   return table(columns, servers, (server) => server.id || server.name, { label: t("cluster.servers") });
 }
 

@@ -4,9 +4,9 @@ import { deregister, hasAgent, instanceMaintenance } from "../actions.js";
 import { checkList, metaList } from "../checks.js";
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";
-import { SERVERS } from "../impact.js";
+import { lossesIn, SERVERS } from "../impact.js";
 import { place, reason } from "../instances.js";
-import { badge, copy, curl } from "../parts.js";
+import { badge, copy, curl, hides, nothingIn } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
 import { history } from "../strip.js";
@@ -30,10 +30,10 @@ export default {
     const [row] = page.data.rows;
     if (!row) return missing(page, service, id);
     const path = withQuery("/v1/console/instances", { dc: page.route.dc, service, limit: 1 });
-    const { answer, failure } = page.load(path, { every_s: EVERY_S });
-    const all = answer?.counts;
+    const loaded = page.load(path, { every_s: EVERY_S });
+    const all = !hides(loaded.answer) && loaded.answer?.counts;
     const isUsable = ["passing", "warning"].includes(row.state);
-    const loss = all ? [{ service, usable: usable(all), left: usable(all) - Number(isUsable) }] : failure ? null : undefined;
+    const loss = lossesIn(loaded, ({ counts }) => [{ service, usable: usable(counts), left: usable(counts) - Number(isUsable) }]);
     return [
       h(
         "p",
@@ -93,7 +93,7 @@ function missing(page, service, id) {
   return h(
     "div",
     { class: "empty" },
-    h("p", null, t("instance.none", { id }), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
+    h("p", null, nothingIn(page.data, t("instance.none", { id })), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
     h("p", null, h("a", { href: toService(service) }, t("service.instances", { service }))),
   );
 }

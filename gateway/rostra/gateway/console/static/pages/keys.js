@@ -4,9 +4,9 @@ import { explain, go } from "../app.js";
 import { change, review } from "../dialogs.js";
 import { h } from "../dom.js";
 import { valueView } from "../key_editor.js";
-import { copy, curl, filters, table, withoutToken } from "../parts.js";
+import { copy, curl, filters, hiddenNotice, hides, table } from "../parts.js";
 import { to, toKey } from "../routes.js";
-import { agent, write } from "../server.js";
+import { agent, withQuery, write } from "../server.js";
 import { keyPath, readNames } from "../values.js";
 import { t } from "../words.js";
 
@@ -45,6 +45,7 @@ function folder(page, prefix) {
   if (answer) page.state.names = answer;
   const names = /** @type {string[] | undefined} */ (page.state.names);
   return [
+    hiddenNotice(sight(page)),
     filters(page, {
       search: t("keys.search"),
       more: [
@@ -58,6 +59,10 @@ function folder(page, prefix) {
     copy(page, t("copy.curl"), curl(keyPath(wanted, dc, { keys: "true", separator: "/" }))),
   ];
 }
+
+/** An answer that says whether the token may hide keys, which a list of keys does not; undefined while that is unknown. @param {Page} page */
+const sight = (page) =>
+  agent.acl ? page.load(withQuery("/v1/console/changes", { dc: page.route.dc, kind: "key", last: "1s", limit: 1 })).answer : {};
 
 /** @param {Page} page @param {string} prefix @param {string[]} names */
 function entries(page, prefix, names) {
@@ -86,9 +91,11 @@ function entries(page, prefix, names) {
 /** @param {Page} page @param {string} prefix */
 function nothing(page, prefix) {
   const text = page.route.query.get("q");
+  if (!sight(page)) return null;
+  if (hides(sight(page))) return h("p", { class: "empty" }, t("hidden.nothing"));
   if (text) return h("p", { class: "empty" }, t("keys.no_match", { text: prefix + text }));
   if (prefix) return h("p", { class: "empty" }, t("keys.no_folder"));
-  return withoutToken() || h("div", { class: "empty" }, h("p", null, t("keys.none")), h("pre", null, "rostra kv put config/web/workers 4"));
+  return h("div", { class: "empty" }, h("p", null, t("keys.none")), h("pre", null, "rostra kv put config/web/workers 4"));
 }
 
 /** Asks for the name. The page of that key then shows what is there, or an empty text to write. @param {Page} page @param {string} prefix */

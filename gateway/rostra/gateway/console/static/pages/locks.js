@@ -3,7 +3,7 @@
 import { explain } from "../app.js";
 import { change, Conflict, review } from "../dialogs.js";
 import { h } from "../dom.js";
-import { copy, curl, filters, list, table, withoutToken } from "../parts.js";
+import { copy, curl, filters, hides, list, nothingIn, table } from "../parts.js";
 import { toKey, toNode } from "../routes.js";
 import { agent, get, withQuery, write } from "../server.js";
 import { duration, since } from "../times.js";
@@ -41,11 +41,13 @@ const button = (words, begin) =>
 
 /** The session: its name and node. @param {{name: string, session: string, node: string}} lock */
 function holder({ name, session, node }) {
+  if (!node) return h("span", { class: "quiet", title: session }, t("locks.hidden"));
   return [h("b", { title: session }, name || t("locks.no_name")), ` ${t("locks.on")} `, h("a", { href: toNode(node) }, node)];
 }
 
 /** What ends the lock. @param {{node: string, ttl_ms: number, checks: string[], deletes: boolean}} lock */
 function ends({ node, ttl_ms, checks, deletes }) {
+  if (!node) return t("state.unknown");
   const others = checks.filter((check) => check !== "serfHealth");
   const causes = [
     others.length < checks.length && t("locks.node_fails", { node }),
@@ -58,8 +60,12 @@ function ends({ node, ttl_ms, checks, deletes }) {
 /** @param {Page} page */
 function empty(page) {
   const text = page.route.query.get("q");
-  if (!text) return withoutToken() || [h("p", null, t("locks.none")), h("pre", null, "rostra lock jobs/leader ./job.sh")];
-  return [h("p", null, t("locks.no_match", { text })), h("button", { onclick: () => page.ask({ q: "", after: "" }) }, t("list.all"))];
+  if (!text && hides(page.data, "key")) return h("p", null, t("hidden.nothing"));
+  if (!text) return [h("p", null, t("locks.none")), h("pre", null, "rostra lock jobs/leader ./job.sh")];
+  return [
+    h("p", null, nothingIn(page.data, t("locks.no_match", { text }))),
+    h("button", { onclick: () => page.ask({ q: "", after: "" }) }, t("list.all")),
+  ];
 }
 
 /** All locks that match, however many. @param {string} datacenter @param {string} [text] @param {AbortSignal} [signal] */
@@ -87,15 +93,17 @@ async function endSession(page, { ID, Name, Node }, locks) {
   const { dc } = page.route;
   const path = withQuery(`/v1/session/destroy/${ID}`, { dc: dc === agent.datacenter ? "" : dc });
   const keys = locks.slice(0, SHOWN_LOCKS).map(({ key }) => h("li", null, key));
+  const mayHoldMore = hides(page.data, "key");
   const done = await review(page, {
     title: t("locks.end_title", { name: Name || ID, node: Node }),
     changes: [
-      h(
+      (locks.length > 0 || !mayHoldMore) && h(
         "p",
         null,
         t(!locks.length ? "locks.end_none" : locks[0].deletes ? "locks.end_deletes" : "locks.end_releases", { count: locks.length }),
       ),
       h("ul", { class: "code" }, keys, locks.length > SHOWN_LOCKS && h("li", null, "…")),
+      mayHoldMore && h("p", null, t("locks.end_hidden")),
       locks.length > 0 && h("p", { class: "quiet" }, t("locks.holder_goes_on")),
     ],
     command: curl(path, { method: "PUT" }),
@@ -117,14 +125,19 @@ function idle(page) {
     page.state.open = event.target.open;
     page.forget("idle");
   };
-  return h("details", { ontoggle }, h("summary", null, t("locks.idle")), page.state.open && sessions(page, dc));
+  return h(
+    "details",
+    { ontoggle },
+    h("summary", null, t(hides(page.data, "key") ? "locks.idle_visible" : "locks.idle")),
+    page.state.open && sessions(page, dc),
+  );
 }
 
 /** @param {Page} page @param {string} dc */
 function sessions(page, dc) {
   const { answer, failure } = page.load("idle", { by: (_, signal) => idleSessions(dc, signal) });
   if (!answer) return h("p", null, failure ? explain(failure) : t("live.loading"));
-  if (!answer.length) return h("p", { class: "quiet" }, t("locks.no_idle"));
+  if (!answer.length) return h("p", { class: "quiet" }, t(hides(page.data, "session") ? "hidden.nothing" : "locks.no_idle"));
   const columns = [
     { title: t("locks.session"), cell: (/** @type {any} */ row) => holder({ name: row.Name, session: row.ID, node: row.Node }) },
     { title: "ID", narrow: false, cell: (/** @type {any} */ row) => h("span", { class: "code" }, row.ID) },

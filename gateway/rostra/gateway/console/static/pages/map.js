@@ -2,7 +2,7 @@
 
 import { groups, roundTrip } from "../distances.js";
 import { h } from "../dom.js";
-import { mark, select, table } from "../parts.js";
+import { hiddenNotice, mark, nothingIn, select, table } from "../parts.js";
 import { toNode } from "../routes.js";
 import { withQuery } from "../server.js";
 import { t } from "../words.js";
@@ -22,16 +22,22 @@ const MOST_LINES = 12;
 export default {
   title: () => t("nav.map"),
   view(page) {
-    const { answer } = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc }), { every_s: EVERY_S });
-    if (!answer) return h("p", { class: "notice" }, t("live.loading"));
+    const { answer, failure } = page.load(withQuery("/v1/console/coordinates", { dc: page.route.dc }), { every_s: EVERY_S });
+    if (!answer) return !failure && h("p", { class: "notice" }, t("live.loading"));
     /** @type {Place[]} */
     const places = answer.nodes;
-    if (places.length < 2) return h("p", { class: "empty" }, t("map.empty"));
+    if (places.length < 2) {
+      return [hiddenNotice(answer), h("p", { class: "empty" }, !places.length ? nothingIn(answer, t("map.empty")) : t("map.empty"))];
+    }
     if (page.state.nodes !== places) Object.assign(page.state, { nodes: places, groups: groups(places) });
     const from = places.find((place) => place.name === page.route.query.get("node")) ?? places[0];
     /** @type {Group[]} */
     const found = page.state.groups;
-    return [found.length > 1 && [plane(page, found, from), h("p", { class: "foot" }, t("map.note"))], distances(page, places, from)];
+    return [
+      hiddenNotice(answer),
+      found.length > 1 && [plane(page, found, from), h("p", { class: "foot" }, t("map.note"))],
+      distances(page, places, from),
+    ];
   },
 };
 
@@ -83,7 +89,8 @@ function pairs(found) {
 const typical = (group) => ({ ...group.nodes[0], vec: group.vec });
 
 /** @param {Place[]} nodes */
-const worst = (nodes) => ["critical", "warning", "maintenance"].find((state) => nodes.some((node) => node.state === state)) ?? "passing";
+const worst = (nodes) =>
+  ["critical", "warning", "maintenance", "unknown"].find((state) => nodes.some((node) => (node.state || "unknown") === state)) ?? "passing";
 
 /** @param {Page} page @param {Place[]} places @param {Place} from */
 function distances(page, places, from) {
@@ -97,7 +104,12 @@ function distances(page, places, from) {
       title: t("map.node"),
       cell: (
         /** @type {any} */ row,
-      ) => [mark(row.state), " ", h("a", { href: toNode(row.name) }, row.name), row.zone && h("span", { class: "quiet" }, ` ${row.zone}`)],
+      ) => [
+        mark(row.state || "unknown"),
+        " ",
+        h("a", { href: toNode(row.name) }, row.name),
+        row.zone && h("span", { class: "quiet" }, ` ${row.zone}`),
+      ],
     },
     { title: t("map.trip"), class: "number", cell: (/** @type {any} */ row) => `${row.ms.toFixed(1)} ms` },
     {

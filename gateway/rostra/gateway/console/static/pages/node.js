@@ -4,10 +4,10 @@ import { nodeMaintenance, removeNode } from "../actions.js";
 import { checkList, metaList } from "../checks.js";
 import { roundTrip } from "../distances.js";
 import { h } from "../dom.js";
-import { line, losses, SERVERS } from "../impact.js";
+import { line, lockLines, losses, lossesIn, SERVERS } from "../impact.js";
 import { inDns, place } from "../instances.js";
-import { badge, copy, curl, list, table } from "../parts.js";
-import { to, toInstance, toKey, toNode, toService } from "../routes.js";
+import { badge, copy, curl, hides, list, loadCluster, nothingIn, table } from "../parts.js";
+import { to, toInstance, toNode, toService } from "../routes.js";
 import { withQuery } from "../server.js";
 import { ago, since, start } from "../times.js";
 import { t } from "../words.js";
@@ -17,6 +17,7 @@ import { nodeAgent, nodeBadge } from "./nodes.js";
 
 const EVERY_S = 5;
 const NEAREST = 5;
+const MOST_LOCKS = 1000;
 
 /** @type {import("../app.js").PageModule} */
 export default {
@@ -52,8 +53,8 @@ export default {
         node.failed || !node.kind ? removeNode(page, node, page.data.rows, locks(page, name)) : nodeMaintenance(page, name, checks, loss),
       ),
       loss && impact(page, name, node, loss),
-      h("h2", null, t("now.instances", { count: page.data.total })),
-      list(page, COLUMNS, { label: t("node.instances", { node: name }), empty: t("node.empty") }),
+      h("h2", null, t(hides(page.data) ? "node.visible" : "now.instances", { count: page.data.total })),
+      list(page, COLUMNS, { label: t("node.instances", { node: name }), empty: nothingIn(page.data, t("node.empty")) }),
       checks.length > 0 && [h("h2", null, t("node.checks")), checkList(page, checks)],
       near(page, name),
       h(
@@ -82,38 +83,34 @@ const COLUMNS = [
   { title: t("service.in_dns"), class: "why", narrow: "under", cell: inDns },
 ];
 
-/** What each service loses with the node: undefined before it is known, null if nobody says it. @param {Page} page @param {string} name @param {any} node */
+/** What each service loses with the node; undefined before it is known. @param {Page} page @param {string} name @param {any} node */
 function lossesWithout(page, name, node) {
-  const { answer, failure } = page.load(withQuery("/v1/console/impact", { dc: page.route.dc, node: name }), { every_s: EVERY_S });
-  if (!answer) return failure ? null : undefined;
-  /** @type {import("../impact.js").Loss[]} */
-  const services = answer.services.filter((/** @type {any} */ { service }) => service !== SERVERS);
   // What a failed node had is not among the usable instances any more.
-  const had = (/** @type {string} */ service) => page.data.rows.filter((/** @type {any} */ row) => row.service === service).length;
-  return node?.failed ? services.map((each) => ({ ...each, usable: each.usable + had(each.service) })) : services;
+  const had = (/** @type {string} */ service) =>
+    node?.failed ? page.data.rows.filter((/** @type {any} */ row) => row.service === service).length : 0;
+  return lossesIn(
+    page.load(withQuery("/v1/console/impact", { dc: page.route.dc, node: name }), { every_s: EVERY_S }),
+    (/** @type {{services: import("../impact.js").Loss[]}} */ { services }) =>
+      services.filter(({ service }) => service !== SERVERS).map((each) => ({ ...each, usable: each.usable + had(each.service) })),
+  );
 }
 
-/** May this node stop? @param {Page} page @param {string} name @param {any} node @param {import("../impact.js").Loss[]} loss */
-function impact(page, name, node, loss) {
-  const cluster = node?.kind === "server" && page.load(withQuery("/v1/console/cluster", { dc: page.route.dc })).answer;
-  const held = locks(page, name).map(({ key }) => [" ", h("a", { href: toKey(key) }, key)]);
-  return [
-    h("h2", null, t(node?.failed ? "node.stopped" : "node.if_stops")),
-    h(
-      "ul",
-      { class: "impact" },
-      losses(loss),
-      cluster && line(cluster.can_lose ? "passing" : "critical", t(cluster.can_lose ? "node.server" : "node.last_server")),
-      held.length > 0 && line("warning", t("impact.locks"), held),
-    ),
-  ];
+/** May this node stop? @param {Page} page @param {string} name @param {any} node @param {import("../impact.js").Losses} loss */
+const impact = (page, name, node, loss) => [
+  h("h2", null, t(node?.failed ? "node.stopped" : "node.if_stops")),
+  h("ul", { class: "impact" }, losses(loss), node?.kind === "server" && withoutServer(page), lockLines(locks(page, name), name)),
+];
+
+/** Whether the cluster may lose a server. @param {Page} page */
+function withoutServer(page) {
+  const { answer, failure } = loadCluster(page);
+  if (failure || !answer?.from_leader) return (failure || answer) && line("unknown", t("node.unknown_server"));
+  return line(answer.can_lose ? "passing" : "critical", t(answer.can_lose ? "node.server" : "node.last_server"));
 }
 
-/** The locks of sessions on this node. @param {Page} page @param {string} name @returns {any[]} */
-function locks(page, name) {
-  const { answer } = page.load(withQuery("/v1/console/locks", { dc: page.route.dc, q: name }), { every_s: EVERY_S });
-  return (answer?.rows ?? []).filter((/** @type {any} */ lock) => lock.node === name);
-}
+/** The locks that have the name of this node in their key, holder or node. @param {Page} page @param {string} name */
+const locks = (page, name) =>
+  page.load(withQuery("/v1/console/locks", { dc: page.route.dc, q: name, limit: MOST_LOCKS }), { every_s: EVERY_S });
 
 /** The nearest nodes, and each zone with its nearest one. @param {Page} page @param {string} name */
 function near(page, name) {
@@ -150,7 +147,13 @@ function missing(page, name) {
   return h(
     "div",
     { class: "empty" },
-    h("p", null, t("node.none", { node: name }), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
+    h(
+      "p",
+      null,
+      hides(page.data, "node") ? t("hidden.nothing") : t("node.none", { node: name }),
+      " ",
+      last && [t("service.last_seen"), " ", ago(last.time_ms), "."],
+    ),
     h("p", null, h("a", { href: to("nodes") }, t("node.all"))),
   );
 }

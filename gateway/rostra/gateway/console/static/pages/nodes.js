@@ -1,7 +1,7 @@
 // All nodes, the failed ones first.
 
 import { h } from "../dom.js";
-import { badge, copy, curl, filters, list } from "../parts.js";
+import { badge, copy, curl, filters, hides, list } from "../parts.js";
 import { toNode } from "../routes.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
@@ -47,6 +47,6 @@ export function nodeAgent({ kind, version }) {
 
 /** @param {Page} page */
 const noMatch = (page) => [
-  h("p", null, t("nodes.no_match")),
+  h("p", null, t(hides(page.data, "node") ? "hidden.nothing" : "nodes.no_match")),
   h("button", { onclick: () => page.ask({ q: "", state: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
 ];

@@ -2,10 +2,10 @@
 
 import { h } from "../dom.js";
 import { total } from "../health.js";
-import { badge, begun, firstService, mark, table } from "../parts.js";
+import { badge, begun, firstService, hides, mark, nothingIn, table } from "../parts.js";
 import { to, toNode, toService } from "../routes.js";
-import { moment, start } from "../times.js";
-import { number, t } from "../words.js";
+import { duration, exactly, moment, now, start } from "../times.js";
+import { hasWords, number, t } from "../words.js";
 import { line } from "./changes.js";
 
 /** @typedef {import("../app.js").Page} Page */
@@ -15,48 +15,79 @@ export default {
   title: () => t("nav.now"),
   source: () => ({ list: "now", parameters: {} }),
   heading,
+  sums: ["service", "node"],
   view(page) {
     const { services, nodes, changes, problem_count, problems } = page.data;
-    const rows = [...problems, ...cluster(page.data)];
+    const all = [...cluster(page.data), ...endings(page.data), ...problems];
+    const rows = [...all.filter(({ state }) => state === "critical"), ...all.filter(({ state }) => state !== "critical")];
+    const note = unlisted(page.data);
     return [
-      !total(services) && firstService(),
+      !total(services) && firstService(page.data),
       rows.length > 0 &&
-      table(COLUMNS, begun(page, rows), (row) => JSON.stringify([row.service, row.node]), { label: t("now.problems") }),
+      table(COLUMNS, begun(page, rows), (row) => JSON.stringify([row.service, row.node, row.certificate]), { label: t("now.problems") }),
       problem_count > problems.length && h("p", { class: "foot" }, t("now.more", { shown: problems.length, count: problem_count })),
+      note && h("p", { class: "foot" }, note),
       h("p", { class: "facts" }, counts("services", services), counts("nodes", nodes)),
       h("h2", null, t("now.changes")),
-      changes.length ? h("ol", { class: "changes" }, changes.map(line)) : h("p", { class: "quiet" }, t("now.no_changes")),
+      changes.length
+        ? h("ol", { class: "changes" }, changes.map(line))
+        : h("p", { class: "quiet" }, nothingIn(page.data, t("now.no_changes"))),
       h("p", null, h("a", { href: to("changes", { last: "10m" }) }, t("now.all_changes"))),
     ];
   },
 };
 
 /** The whole in a sentence. @param {Page} page */
-function heading(page) {
-  const { services, problems, problem_count, well_since_ms } = page.data;
-  if (!total(services)) return t("nav.now");
-  if (!problem_count) {
-    const since = well_since_ms > 0 && t("now.well_since", { time: moment(well_since_ms) });
-    return [mark("passing"), " ", t("now.well", { count: total(services) }), since];
+function heading({ data }) {
+  const { services, nodes, certificates, problem_count, well_since_ms } = data;
+  if (!data.known_leader) return [mark("critical"), " ", t("now.old")];
+  if (problem_count || certificates?.count) {
+    const parts = [
+      services.critical && t("now.down", { count: services.critical }),
+      services.warning && t("now.reduced", { count: services.warning }),
+      nodes.critical && t("now.failed", { count: nodes.critical }),
+      nodes.warning && t("now.node_warnings", { count: nodes.warning }),
+      certificates?.count && t("now.certificates", { count: certificates.count }),
+    ];
+    const isCritical = services.critical || nodes.critical || certificates?.rows[0]?.state === "critical";
+    return [mark(isCritical ? "critical" : "warning"), " ", parts.filter(Boolean).join(" · ")];
   }
-  const failed = problems.filter((/** @type {any} */ problem) => problem.node).length;
-  const parts = [
-    services.critical && t("now.down", { count: services.critical }),
-    services.warning && t("now.reduced", { count: services.warning }),
-    failed && t("now.failed", { count: failed }),
-  ];
-  return [mark(services.critical || failed ? "critical" : "warning"), " ", parts.filter(Boolean).join(" · ")];
+  if (!total(services)) return t("nav.now");
+  if (hides(data, "service", "node")) return [mark("unknown"), " ", t("now.well_visible")];
+  const since = well_since_ms > 0 && t("now.well_since", { time: moment(well_since_ms) });
+  return [mark("passing"), " ", t("now.well", { count: total(services) }), since];
 }
 
-/** The cluster is one problem more if it is not well. @param {any} data */
-function cluster({ cluster }) {
-  const isWell = !cluster?.state || cluster.state === "passing";
-  return isWell ? [] : [{ service: "", node: "", state: cluster.state, reason: cluster.text, since_ms: 0 }];
+/** The cluster is one problem more if it is not well, or if its leader does not tell. @param {any} data */
+function cluster(data) {
+  const { state, text } = data.cluster;
+  const isForbidden = state === "unknown" && hides(data, "operator");
+  return state === "passing" || isForbidden ? [] : [{ service: "", node: "", state, reason: text, since_ms: 0 }];
+}
+
+/** Each node with a certificate that ends soon is one problem more. @param {any} data */
+const endings = ({ certificates }) =>
+  (certificates?.rows ?? []).map((/** @type {any} */ { node, use, ends_ms, state }) => {
+    const places = { use: hasWords(`now.use_${use}`) ? t(`now.use_${use}`) : use, time: exactly(ends_ms), left: duration(ends_ms - now()) };
+    const since_ms = state === "critical" ? ends_ms : 0;
+    return { service: "", node: "", certificate: node, state, reason: t(`now.certificate_${state}`, places), since_ms };
+  });
+
+/** Whose certificates the page does not show; empty: it shows all. @param {any} data */
+function unlisted({ certificates }) {
+  if (!certificates) return t("now.no_certificates");
+  const { rows, count, unreported } = certificates;
+  const more = count > rows.length && t("now.more_certificates", { shown: rows.length, count });
+  return [more, unreported && t("now.unreported", { count: unreported })].filter(Boolean).join(" ");
 }
 
 /** @type {import("../parts.js").Column[]} */
 const COLUMNS = [
-  { title: t("services.state"), class: "tight", cell: (row) => badge(row.state, row.node ? t("state.failed") : undefined) },
+  {
+    title: t("services.state"),
+    class: "tight",
+    cell: (row) => badge(row.state, row.node && row.state === "critical" ? t("state.failed") : undefined),
+  },
   { title: t("now.what"), class: "name", cell: what },
   { title: t("services.usable"), class: "number", cell: left },
   { title: t("services.since"), class: "number", cell: (row) => start(row.since_ms) },
@@ -64,7 +95,8 @@ const COLUMNS = [
 ];
 
 /** @param {any} problem */
-function what({ service, node }) {
+function what({ service, node, certificate }) {
+  if (certificate) return [`${t("now.certificate")} `, h("a", { href: toNode(certificate) }, certificate)];
   if (service) return h("a", { href: toService(service) }, service);
   if (node) return [`${t("find.node")} `, h("a", { href: toNode(node) }, node)];
   return h("a", { href: to("cluster") }, t("nav.cluster"));
@@ -77,12 +109,12 @@ function left({ service, node, usable, instances }) {
 }
 
 /** @param {any} problem */
-function why({ node, reason, reason_count, instances, lost_services }) {
+function why({ service, node, reason, reason_count, instances, lost_services }) {
   if (node && lost_services.length) {
     const links = lost_services.map((/** @type {string} */ name) => [" ", h("a", { href: toService(name) }, name)]);
     return [t("now.last_of"), links];
   }
-  if (node || !reason || reason_count < 2) return reason;
+  if (!service || !reason || reason_count < 2) return reason;
   return `${reason_count === instances ? t("now.each") : `${number(reason_count)} ×`} ${reason}`;
 }
 

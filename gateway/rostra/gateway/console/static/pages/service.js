@@ -4,7 +4,7 @@ import { answers, dnsName } from "../answers.js";
 import { h } from "../dom.js";
 import { together, total, usable } from "../health.js";
 import { inDns, place } from "../instances.js";
-import { badge, copy, curl, filters, list, mark, quoted } from "../parts.js";
+import { badge, copy, curl, filters, hides, list, mark, nothingIn, quoted } from "../parts.js";
 import { to, toInstance, toNode, toService } from "../routes.js";
 import { agent, withQuery } from "../server.js";
 import { history } from "../strip.js";
@@ -30,7 +30,12 @@ export default {
     const words = dns_name && dns_answered !== undefined
       ? t("service.answered", { usable: dns_answered, count: all })
       : t("service.usable", { usable: usable(counts), count: all });
-    return [h("span", null, page.route.names.service), " ", all > 0 && badge(together(counts), words)];
+    const state = together(counts);
+    return [
+      h("span", null, page.route.names.service),
+      " ",
+      all > 0 && badge(hides(page.data) && state === "passing" ? "unknown" : state, words),
+    ];
   },
   view(page) {
     const service = page.route.names.service ?? "";
@@ -106,7 +111,7 @@ function dashboards(page, service) {
 
 /** @param {Page} page */
 const noMatch = (page) => [
-  h("p", null, t("service.no_match")),
+  h("p", null, nothingIn(page.data, t("service.no_match"))),
   h("button", { onclick: () => page.ask({ q: "", state: "", tag: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
 ];
 
@@ -118,7 +123,7 @@ function missing(page, service) {
   return h(
     "div",
     { class: "empty" },
-    h("p", null, t("service.none", { service }), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
+    h("p", null, nothingIn(page.data, t("service.none", { service })), " ", last && [t("service.last_seen"), " ", ago(last.time_ms), "."]),
     near.map((/** @type {any} */ hit) =>
       h("p", null, mark(hit.state), " ", h("a", { href: hit.kind === "node" ? toNode(hit.name) : toService(hit.name) }, hit.name))
     ),

@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 import { total, usable } from "../health.js";
-import { badge, copy, curl, filters, firstService, list } from "../parts.js";
+import { badge, copy, curl, filters, firstService, list, nothingIn } from "../parts.js";
 import { toService } from "../routes.js";
 import { since } from "../times.js";
 import { number, t } from "../words.js";
@@ -18,9 +18,10 @@ export default {
     list: "services",
     parameters: Object.fromEntries(["q", "state", "tag", "sort", "after"].map((name) => [name, query.get(name)])),
   }),
+  sums: ["node"],
   view(page) {
     const tag = page.route.query.get("tag");
-    if (!page.data.total) return firstService();
+    if (!page.data.total) return firstService(page.data);
     return [
       filters(page, {
         search: t("services.search"),
@@ -59,6 +60,6 @@ function tags({ name, tags }) {
 
 /** @param {Page} page */
 const noMatch = (page) => [
-  h("p", null, t("services.no_match")),
+  h("p", null, nothingIn(page.data, t("services.no_match"))),
   h("button", { onclick: () => page.ask({ q: "", state: "", tag: "", after: "" }) }, t("services.show_all", { count: page.data.total })),
 ];

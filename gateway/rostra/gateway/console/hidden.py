@@ -1,0 +1,28 @@
+"""What the rights of a token may hide in an answer of the console.
+
+The rules of the token decide, not the data. So an answer does not reveal whether anything is hidden, and needs nothing of the servers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.access.levels import Level, Resource
+from rostra.gateway.answer import FILTERED, Header
+from rostra.gateway.request import Request
+
+
+def hidden_from(request: Request, **names: str) -> list[str]:
+    """Returns the resources that the token may not read completely, for the field ``hidden``. Each argument is a resource on which the
+    answer depends, with the one name that matters; empty: all names."""
+    caller = request.rights.caller
+
+    def may_read(resource: Resource, name: str) -> bool:
+        return caller.allows(resource, Level.READ, name) if name else caller.allows_all(resource, Level.READ, "")
+
+    return sorted(resource for resource, name in names.items() if not may_read(Resource(resource), name))
+
+
+def filter_headers(hidden: Sequence[str]) -> tuple[Header, ...]:
+    """The header with which the rest of the API says the same."""
+    return (FILTERED,) if hidden else ()

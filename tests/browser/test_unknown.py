@@ -1,0 +1,172 @@
+"""No tick, count or empty list claims more than the token may see, or than could be asked."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import BrowserContext, Locator, Route, expect
+
+from ..process.harness.deployment import Deployment
+from .conftest import console_agent, visiting
+from .test_access import MANAGEMENT, SETTINGS, create
+from .town import settle
+from .visitor import Visitor
+
+TOKENS = {
+    "auth": 'node_prefix "" { policy = "read" } service "auth" { policy = "read" }',
+    "no nodes": 'service_prefix "" { policy = "read" }',
+    "app-1": 'node "app-1" { policy = "read" } service_prefix "" { policy = "read" }',
+    "keys": 'key_prefix "" { policy = "read" }',
+}
+SECRETS = {name: f"0000000{number}-2222-3333-4444-555555555555" for number, name in enumerate(TOKENS)} | {"all": MANAGEMENT}
+NOTHING = "Nothing here is visible to this token."
+TICKS = """marks => marks.filter((mark) => getComputedStyle(mark).clipPath.startsWith("polygon(11% 56%")).length"""
+
+
+@pytest.fixture(scope="module")
+def town(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    """The usual services with access control, and a lock on db-1, which has the only instance of billing."""
+    deployment = console_agent(tmp_path_factory.mktemp("town"), "-hcl", SETTINGS)
+    api = deployment.api
+    api.act_for(MANAGEMENT)
+    try:
+        deployment.start()
+        settle(api)
+        session = api.put("/v1/session/create", {"Node": "db-1", "NodeChecks": []}).json()["ID"]
+        assert api.put(f"/v1/kv/jobs/leader?acquire={session}", "x").json() is True
+        for name, rules in TOKENS.items():
+            policy = create(api, "policy", Name=name.replace(" ", "-"), Rules=rules)
+            create(api, "token", SecretID=SECRETS[name], Policies=[{"ID": policy["ID"]}])
+        yield deployment
+    finally:
+        deployment.stop()
+
+
+@pytest.fixture
+def visitor(tabs: BrowserContext, town: Deployment) -> Iterator[Visitor]:
+    with visiting(tabs, town.http_address) as found:
+        yield found
+
+
+def show(visitor: Visitor, token: str, path: str) -> Locator:
+    visitor.page.add_init_script(f"sessionStorage.setItem('rostra.token', '{SECRETS[token]}')")
+    visitor.open(f"dc1/{path}")
+    return visitor.page.get_by_role("main")
+
+
+def ticks(place: Locator) -> int:
+    return place.locator(".mark").evaluate_all(TICKS)
+
+
+def alter(visitor: Visitor, name: str, **fields: object) -> None:
+    """Replaces fields in the answers of one list. The page gets no stream, so it asks for the list itself."""
+
+    def altered(route: Route) -> None:
+        route.fulfill(json=route.fetch().json() | fields)
+
+    visitor.allow("status of 429")
+    visitor.page.route("**/v1/console/watch?*", lambda route: route.fulfill(status=429))
+    visitor.page.route(f"**/v1/console/{name}?*", altered)
+
+
+@pytest.mark.parametrize(
+    ("token", "path"),
+    [
+        ("no nodes", "now"),
+        ("no nodes", "services"),
+        ("no nodes", "services/web"),
+        ("no nodes", "services/web/instances/app-1/web-1"),
+        ("no nodes", "nodes"),
+        ("no nodes", "nodes/db-1"),
+        ("no nodes", "changes"),
+        ("no nodes", "map"),
+        ("auth", "nodes/db-1"),
+        ("auth", "kv/"),
+        ("auth", "locks"),
+    ],
+)
+def test_a_list_that_the_token_hides_is_not_called_empty(visitor: Visitor, token: str, path: str) -> None:
+    main = show(visitor, token, path)
+    expect(main).to_contain_text("This token may not read all")
+    expect(main).to_contain_text(NOTHING)
+    expect(main).not_to_contain_text("billing")
+
+
+def test_a_node_is_not_called_safe_to_stop_if_the_token_hides_what_runs_there(visitor: Visitor) -> None:
+    impact = show(visitor, "auth", "nodes/db-1").locator(".impact")
+    expect(impact).to_contain_text("More may be lost")
+    expect(impact).to_contain_text("It is unknown whether this ends locks")
+    assert ticks(impact) == 0
+    visitor.check_accessibility()
+
+
+def test_a_token_that_reads_everything_gets_ticks_and_no_notice(visitor: Visitor) -> None:
+    main = show(visitor, "all", "nodes/db-1")
+    expect(main.locator(".impact")).to_contain_text("These locks end: jobs/leader")
+    assert ticks(main.locator(".impact")) == 1
+    expect(main.locator(".notice")).to_have_count(0)
+
+
+def test_now_does_not_call_all_services_well_if_the_token_hides_some(visitor: Visitor) -> None:
+    main = show(visitor, "auth", "now")
+    expect(main.get_by_role("heading", level=1)).to_have_text("No problem in what this token may read")
+    expect(visitor.page.get_by_role("link", name="state of the cluster unknown")).to_be_visible()
+    assert ticks(visitor.page.locator("body")) == 0
+    visitor.page.get_by_role("combobox").fill("billing")
+    expect(visitor.page.get_by_role("listbox")).to_have_text(NOTHING)
+
+
+@pytest.mark.parametrize(("token", "path", "count"), [("app-1", "services", 0), ("auth", "services", 2), ("auth", "services/auth", 4)])
+def test_a_service_has_a_tick_only_if_all_its_instances_are_visible(visitor: Visitor, token: str, path: str, count: int) -> None:
+    main = show(visitor, token, path)
+    expect(main.get_by_role("table")).to_contain_text("auth")
+    assert ticks(main) == count
+
+
+def test_a_lock_of_a_hidden_session_does_not_say_when_it_ends(visitor: Visitor) -> None:
+    row = show(visitor, "keys", "locks").get_by_role("row", name="jobs/leader")
+    expect(row).to_contain_text("a session that this token may not read")
+    expect(row).to_contain_text("unknown")
+
+
+def test_without_a_leader_there_is_no_tick(visitor: Visitor) -> None:
+    alter(visitor, "now", known_leader=False)
+    main = show(visitor, "all", "now")
+    expect(main.get_by_role("heading", level=1)).to_have_text("No leader: the present state is unknown")
+    expect(main).to_contain_text("it may be old")
+    assert ticks(main) == 0
+
+
+@pytest.mark.parametrize(("name", "text"), [("impact", "What services lose is unknown"), ("locks", "unknown whether this ends locks")])
+def test_a_part_that_could_not_be_loaded_is_unknown(visitor: Visitor, name: str, text: str) -> None:
+    visitor.allow("status of 503")
+    visitor.page.route(f"**/v1/console/{name}?*", lambda route: route.fulfill(status=503))
+    main = show(visitor, "all", "nodes/db-1")
+    expect(main).to_contain_text("A part of this page could not be loaded")
+    expect(main.locator(".impact")).to_contain_text(text)
+    assert ticks(main) == 0
+
+
+def test_a_cluster_whose_leader_was_not_asked_is_unknown(visitor: Visitor) -> None:
+    servers = [{"id": name, "name": name, "voter": True, "healthy": False, "reason": "", "version": "0.3.0"} for name in ("s1", "s2")]
+    alter(visitor, "cluster", state="unknown", from_leader=False, can_lose=0, term=0, voters=2, servers=servers)
+    main = show(visitor, "all", "cluster")
+    expect(main).to_contain_text("Unknown: the leader could not be asked")
+    expect(main.get_by_role("row", name="s2")).to_have_text("s2 unknown0.3.0")
+    expect(main).not_to_contain_text("Term")
+    assert ticks(visitor.page.locator("body")) == 0
+
+
+def test_now_has_a_line_for_each_certificate_that_ends_soon(visitor: Visitor) -> None:
+    rows = [
+        {"node": "s1", "use": "internal_rpc", "ends_ms": 1000, "state": "critical"},
+        {"node": "s2", "use": "https", "ends_ms": (time.time() + 12.5 * 86_400) * 1000, "state": "warning"},
+    ]
+    alter(visitor, "now", certificates={"rows": rows, "count": 2, "unreported": 3})
+    main = show(visitor, "all", "now")
+    expect(main.get_by_role("heading", level=1)).to_contain_text("2 nodes need a new certificate")
+    expect(main.get_by_role("row", name="certificate of s1")).to_contain_text("Ended on 1 Jan 1970, 00:00:01. For TLS between agents")
+    expect(main.get_by_role("row", name="certificate of s2")).to_contain_text("Ends in 12 days")
+    expect(main).to_contain_text("3 agents have an older version")
