@@ -38,6 +38,7 @@ from rostra.gateway.routes import Route, build_table
 from rostra.gateway.unserved import UNSERVED
 from rostra.telemetry.consul_names import PEER, prometheus_name
 from rostra.telemetry.runtime import RUNTIME
+from rostra.tls.expiry_watch import TLS
 
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"
@@ -226,7 +227,7 @@ def metrics() -> Page:
         "`consul.raft.commitTime`. Times are in milliseconds here, with quantiles of the last minute, as Consul has them."
     )
     rows = []
-    for metrics_ in (AUTOPILOT, RAFT, RUNTIME, STATE_MACHINE):
+    for metrics_ in (AUTOPILOT, RAFT, RUNTIME, STATE_MACHINE, TLS):
         for name, (kind, what) in metrics_.described.items():
             rows.append((code(prometheus_name(name)), kind.value, code(PEER) if name in metrics_.by_peer else "", cell(what)))
     yield table(("metric", "type", "labels", "what it measures"), sorted(rows))

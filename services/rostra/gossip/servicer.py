@@ -208,7 +208,8 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         for name in names:
             pool = self._gossip.pools[name]
             kept = {tag: value for tag, value in pool.local_member().tags.items() if tag not in request.remove}
-            pool.set_tags(kept | dict(request.set))
+            if (tags := kept | dict(request.set)) != pool.local_member().tags:  # each change is broadcast to all members
+                pool.set_tags(tags)
         return gossip_pb2.SetTagsResponse(tags=self._gossip.pools[names[0]].local_member().tags)
 
     async def SendUserEvent(self, request: gossip_pb2.SendUserEventRequest, context: Any) -> gossip_pb2.SendUserEventResponse:

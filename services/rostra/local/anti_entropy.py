@@ -114,6 +114,7 @@ class AntiEntropy:
             if key in self._differing and key not in self._under_way:
                 step = self._step(self._before(key))
                 self._under_way.update(step.leaves)
+                self._state.note_sent(*step.leaves.values())
                 self._there.update(dict.fromkeys(step.leaves))
                 yield step
 
@@ -167,9 +168,11 @@ class AntiEntropy:
             self._output_due.pop(key, None)
             self._differing[key] = None
         elif isinstance(here, Check) and isinstance(there, Check) and here.output != there.output:
-            if self._output_due.setdefault(key, now + self._check_update_interval_s) <= now:
+            is_first = not there.output or self._state.has_first_output(here.check_id)
+            if is_first or self._output_due.setdefault(key, now + self._check_update_interval_s) <= now:
                 self._differing[key] = None
         else:
+            self._state.note_sent(here)
             self._output_due.pop(key, None)
 
     def _note_token(self, key: str, here: Service | Check) -> None:

@@ -131,6 +131,7 @@ async def test_now_has_the_certificates_of_all_nodes_that_end_soon(world):
         "count": 2,
         "unreported": 1,
     }
+    world.autopilot.get_autopilot = no_leader
     assert (await world.get("/v1/console/now?dc=dc2")).json["certificates"] is None
 
 
