@@ -11,8 +11,6 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
 WARN_BEFORE: Final = timedelta(days=30)
-LAST_PART: Final = 3
-"""A certificate with a short life ends soon only in the last third of it. Programs that renew such certificates have done so by then."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,12 +20,11 @@ class Lifetime:
     key: str
     file: str
     subject: str
-    begins: datetime
     ends: datetime
 
     @classmethod
     def of(cls, key: str, file: str, certificate: Certificate) -> Lifetime:
-        return cls(key, file, certificate.subject.rfc4514_string(), certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+        return cls(key, file, certificate.subject.rfc4514_string(), certificate.not_valid_after_utc)
 
     @property
     def use(self) -> str:
@@ -36,7 +33,7 @@ class Lifetime:
 
     def ends_soon(self, now: datetime) -> bool:
         """Whether the certificate should be replaced now. True also after its end."""
-        return self.ends - now <= min(WARN_BEFORE, (self.ends - self.begins) / LAST_PART)
+        return self.ends - now <= WARN_BEFORE
 
 
 def authority_lifetimes(found: Sequence[tuple[str, str, Certificate]], chain: Sequence[Certificate], now: datetime) -> Iterator[Lifetime]:

@@ -20,7 +20,6 @@ from rostra.telemetry.certificate_tags import Ending, endings_in
 from rostra.tls.authority import KeyPair, make_authority
 from rostra.tls.certificates import ProcessCertificates
 from rostra.tls.expiry_watch import ExpiryWatch
-from rostra.tls.lifetimes import Lifetime
 from rostra.tls.material import etcd_lifetimes, utc_now
 
 from .pki import Pki, only
@@ -112,11 +111,9 @@ def test_without_tls_the_metric_has_no_value() -> None:
     assert REGISTRY.get_sample_value(OWN) is None
 
 
-@pytest.mark.parametrize(("life_h", "soon_h"), [(365 * 24, 30 * 24), (90 * 24, 30 * 24), (30 * 24, 10 * 24), (24, 8), (3, 1)])
-def test_a_short_life_ends_soon_in_its_last_third(life_h: int, soon_h: int) -> None:
-    ends = utc_now()
-    lifetime = Lifetime("tls.https.cert_file", "", "", ends - timedelta(hours=life_h), ends)
-    assert [lifetime.ends_soon(ends - timedelta(hours=soon_h, seconds=more)) for more in (1, 0)] == [False, True]
+def test_a_new_certificate_with_a_short_life_ends_soon(lasting: Pki) -> None:
+    lasting.make(days=10)
+    assert notes(lasting) == [("certificate expires soon", "tls.https.cert_file")]
 
 
 def authority(ago_days: int, days: int) -> KeyPair:

@@ -144,6 +144,5 @@ def test_a_reload_says_what_changed(pki: Pki) -> None:
 
 
 def test_a_certificate_that_ends_soon_has_a_note(pki: Pki) -> None:
-    pki.make(days=365, ago_days=340)
-    ((event, fields),) = ProcessCertificates(only("internal_rpc", pki.settings())).notes
-    assert (event, fields["key"]) == ("certificate expires soon", "tls.internal_rpc.cert_file")
+    notes = ProcessCertificates(only("internal_rpc", pki.settings())).notes
+    assert ("certificate expires soon", "tls.internal_rpc.cert_file") in [(event, fields["key"]) for event, fields in notes]
