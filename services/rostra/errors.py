@@ -11,7 +11,9 @@
     ├── Busy                  a bounded queue is full: try again after ``retry_after_s``
     ├── Unavailable           no answer here or now; another server or a later attempt may succeed
     │   ├── NotLeader         this server is not the leader; ``leader`` names it, if known
-    │   ├── NoLeader          there is no leader, or it did not answer within the hold time
+    │   ├── NoLeader          no leader was found within the hold time; nothing was done
+    │   │   └── NotServed     the same for another cause than that there is none, which the text names
+    │   ├── NotConnected      no connection to ``where`` could be made; nothing was sent
     │   ├── NoServers         no server is known; ``tried`` lists the addresses
     │   ├── NoPath            no server of the datacenter can be reached from here
     │   ├── AddressTaken      another process already listens on the address
@@ -88,10 +90,28 @@ class NotLeader(Unavailable):
 
 
 class NoLeader(Unavailable):
-    """There is no leader, or it did not answer within the hold time. Clients of Consul match this text."""
+    """No leader was found within the hold time, and nothing was done. Clients of Consul match this text, and try again. Use it only if
+    there is no leader, as far as this process can know."""
 
     def __init__(self, message: str = "No cluster leader") -> None:
         super().__init__(message)
+
+
+class NotServed(NoLeader):
+    """There may be a leader, but ``cause`` kept it from serving the request, and nothing was done. Clients of Consul match the first words
+    of this text, and try again. Between processes it is a ``NoLeader`` with this text, which every version understands."""
+
+    def __init__(self, cause: str) -> None:
+        super().__init__(f"rpc error getting client: {cause}")
+
+
+class NotConnected(Unavailable):
+    """No connection to the address ``where`` could be made, so nothing was sent."""
+
+    def __init__(self, where: str, why: str) -> None:
+        super().__init__(f"{where} cannot be reached: {why}")
+        self.where = where
+        self.why = why
 
 
 class NoServers(Unavailable):

@@ -5,6 +5,9 @@ The index is that of the *answer*, not of the topic it comes from (docs/architec
 its bytes stay the same, whatever else changes in the views. So a client that has the index of the answer has the answer, and sleeps until
 the bytes change. Any other index names an answer that is not known here: another gateway gave it out, or this one did before it forgot the
 read. Such a client is answered at once. That may be one answer too many, but no change is missed.
+
+After the log was put back, the indexes that were given out before name nothing. A client that has one is answered at once, with a lower
+index.
 """
 
 from __future__ import annotations
@@ -33,12 +36,12 @@ Variant: TypeAlias = tuple[bool, bool, bool, int]
 
 
 Versions: TypeAlias = tuple[tuple[str, int, int], ...]
-"""Cluster ID, index and load number of each view at one time. No two views share a load number, so the views need not be kept."""
+"""History, index and load number of each view at one time. No two views share a load number, so the views need not be kept."""
 
 
 def versions_of(views: Sequence[View]) -> Versions:
     """The present versions of the views."""
-    return tuple((view.cluster_id, view.index, view.loads) for view in views)
+    return tuple((view.history, view.index, view.loads) for view in views)
 
 
 class EncodedResponse:
@@ -63,6 +66,7 @@ class ResultSet:
 
     __slots__ = (
         "_digest",
+        "_lost_index",
         "_on_growth",
         "_pretty",
         "_render",
@@ -89,6 +93,8 @@ class ResultSet:
         self.index = 0
         """Index to give out: ``changed``, or a later one that is known to name the same answer."""
         self.views_index = 0
+        self._lost_index = 0
+        """Highest index that this answer may have had in an earlier history."""
         self.encoded_responses: dict[Variant, EncodedResponse] = {}
         """Responses made of ``body`` and ``index``; emptied whenever one of these changes. ``keep`` adds to them."""
         self.compressed_bodies: dict[bool, bytes] = {}
@@ -104,19 +110,24 @@ class ResultSet:
     def update(self, versions: Versions, render: Callable[[], bytes]) -> ResultSet:
         """Takes over the answer of views that had these versions, unless it is older than the present answer."""
         pairs = list(zip(versions, self._versions, strict=False))
-        if any(now[0] == before[0] and now[1] < before[1] for now, before in pairs):
+        if any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
             return self  # the views were released, or newer ones were seen since: an answer never goes back
-        same_cluster = bool(pairs) and all(now[0] == before[0] for now, before in pairs)
+        is_new_history = any(now[0] != before[0] for now, before in pairs)
+        if is_new_history:
+            self._lost_index = max(self._lost_index, self.views_index, self.index)
         body = render()
         self._versions = versions
         self.views_index = max(1, *(index for _, index, _ in versions))
-        is_same = same_cluster and (body == self.body if self._digest is None else _digest_of(body) == self._digest)
+        is_same = bool(pairs) and (body == self.body if self._digest is None else _digest_of(body) == self._digest)
         if not is_same or self._digest is not None:
             self.body, self._pretty, self._digest = body, None, None
             self.compressed_bodies.clear()
             self._on_growth(self)
-        if not is_same:
-            self.changed = max(self.views_index, self.changed + 1) if same_cluster else self.views_index
+        if is_new_history and self.views_index < self.changed:
+            self.changed = self.views_index
+            self._set_index(self.changed)
+        elif not is_same:
+            self.changed = max(self.views_index, (self.index if is_new_history else self.changed) + 1)
             self._set_index(self.changed)
         return self
 
@@ -142,11 +153,13 @@ class ResultSet:
         """Whether a client that has ``index`` must be answered now. Call this when the request arrives, and after each ``refresh`` while
         the client waits.
 
-        A client with an index beyond that of the views waits until the views reach it.
+        A client with an index beyond that of the views waits until the views reach it, unless the index is of an earlier history.
         """
-        if index in (self.changed, self.index) or index > self.views_index:
+        if index in (self.changed, self.index):
             return False
-        if index == self.views_index:
+        if index > self.views_index:
+            return index <= self._lost_index
+        if index == self.views_index > self.changed:
             self._set_index(index)
             return False
         if index > self.changed:
@@ -191,7 +204,7 @@ class ResultSet:
         """Drops the bytes. Indexes stay exact: length and hash still tell whether the answer changes."""
         if self._digest is None:
             self._digest = _digest_of(self.body)
-            self._versions = tuple((cluster_id, index, NO_LOAD) for cluster_id, index, _ in self._versions)
+            self._versions = tuple((history, index, NO_LOAD) for history, index, _ in self._versions)
             self.body, self._pretty = b"", None
             self.compressed_bodies.clear()
             self.encoded_responses.clear()

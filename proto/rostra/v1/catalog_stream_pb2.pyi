@@ -85,6 +85,42 @@ TOPIC_KIND_QUERIES: TopicKind.ValueType  # 10
 """Whether a prepared query changed. It has no entries."""
 Global___TopicKind: _TypeAlias = TopicKind  # noqa: Y015
 
+class _PlaceRelation:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _PlaceRelationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_PlaceRelation.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    PLACE_RELATION_UNSPECIFIED: _PlaceRelation.ValueType  # 0
+    """The client named no place, or the server does not compare places."""
+    PLACE_RELATION_SAME: _PlaceRelation.ValueType  # 1
+    """The log has this entry. The client may resume its topics."""
+    PLACE_RELATION_AHEAD: _PlaceRelation.ValueType  # 2
+    """The server has not got so far. The client may resume its topics. If a barrier is reached below the place, the log was put back. The
+    server ends the stream if it finds the place to be UNKNOWN or OTHER later.
+    """
+    PLACE_RELATION_UNKNOWN: _PlaceRelation.ValueType  # 3
+    """The server has got further, and no longer knows this entry. The client must replace its topics by snapshots, whatever their index."""
+    PLACE_RELATION_OTHER: _PlaceRelation.ValueType  # 4
+    """The log was put back, as the leader has confirmed. The client must drop all that it has, and must not resume."""
+
+class PlaceRelation(_PlaceRelation, metaclass=_PlaceRelationEnumTypeWrapper):
+    """PlaceRelation is what the client's place is to the log of the server."""
+
+PLACE_RELATION_UNSPECIFIED: PlaceRelation.ValueType  # 0
+"""The client named no place, or the server does not compare places."""
+PLACE_RELATION_SAME: PlaceRelation.ValueType  # 1
+"""The log has this entry. The client may resume its topics."""
+PLACE_RELATION_AHEAD: PlaceRelation.ValueType  # 2
+"""The server has not got so far. The client may resume its topics. If a barrier is reached below the place, the log was put back. The
+server ends the stream if it finds the place to be UNKNOWN or OTHER later.
+"""
+PLACE_RELATION_UNKNOWN: PlaceRelation.ValueType  # 3
+"""The server has got further, and no longer knows this entry. The client must replace its topics by snapshots, whatever their index."""
+PLACE_RELATION_OTHER: PlaceRelation.ValueType  # 4
+"""The log was put back, as the leader has confirmed. The client must drop all that it has, and must not resume."""
+Global___PlaceRelation: _TypeAlias = PlaceRelation  # noqa: Y015
+
 @_typing.final
 class WriteRequest(_message.Message):
     """WriteRequest is one message of the stream."""
@@ -394,6 +430,7 @@ class WatchRequest(_message.Message):
     UNSUBSCRIBE_FIELD_NUMBER: _builtins.int
     BARRIER_FIELD_NUMBER: _builtins.int
     WATCH_ID_FIELD_NUMBER: _builtins.int
+    PLACE_FIELD_NUMBER: _builtins.int
     watch_id: _builtins.int
     """With Hello: a random number chosen by the client, by which GetBarrier and a Write stream can name this stream. 0: none."""
     @_builtins.property
@@ -412,6 +449,12 @@ class WatchRequest(_message.Message):
     def barrier(self) -> Global___Barrier:
         """Ask how fresh the topics are."""
 
+    @_builtins.property
+    def place(self) -> Global___LogPlace:
+        """With Hello: the last place that the client got from any server of this cluster; index 0 if there is none. The server then compares it
+        with its log, and sends places. Absent: the client does not notice if an older copy of the log is put back.
+        """
+
     def __init__(
         self,
         *,
@@ -420,16 +463,43 @@ class WatchRequest(_message.Message):
         unsubscribe: Global___Unsubscribe | None = ...,
         barrier: Global___Barrier | None = ...,
         watch_id: _builtins.int = ...,
+        place: Global___LogPlace | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "content", b"content", "hello", b"hello", "subscribe", b"subscribe", "unsubscribe", b"unsubscribe"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "content", b"content", "hello", b"hello", "place", b"place", "subscribe", b"subscribe", "unsubscribe", b"unsubscribe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "content", b"content", "hello", b"hello", "subscribe", b"subscribe", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "content", b"content", "hello", b"hello", "place", b"place", "subscribe", b"subscribe", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___WatchRequest: _TypeAlias = WatchRequest  # noqa: Y015
+
+@_typing.final
+class LogPlace(_message.Message):
+    """LogPlace names an entry of the log. The index alone does not: after an older copy of the log was put back, it is given out again."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """Index of the entry."""
+    stamp: _builtins.int
+    """Time of the entry in nanoseconds, plus its term. 0: unknown."""
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        stamp: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "stamp", b"stamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LogPlace: _TypeAlias = LogPlace  # noqa: Y015
 
 @_typing.final
 class Subscribe(_message.Message):
@@ -547,6 +617,10 @@ class WatchResponse(_message.Message):
     CONTACT_FIELD_NUMBER: _builtins.int
     RESUMED_FIELD_NUMBER: _builtins.int
     FRAGMENT_FIELD_NUMBER: _builtins.int
+    PLACE_FIELD_NUMBER: _builtins.int
+    RELATION_FIELD_NUMBER: _builtins.int
+    relation: Global___PlaceRelation.ValueType
+    """With Hello: what the client's place is to the log."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Accepts the stream, and names the cluster."""
@@ -579,6 +653,10 @@ class WatchResponse(_message.Message):
     def fragment(self) -> Global___WatchFragment:
         """A piece of a response that is too large for one message. A single entry of a topic can be too large."""
 
+    @_builtins.property
+    def place(self) -> Global___LogPlace:
+        """The last entry that the server has applied. Neither this message nor the next ones without a place show a later entry."""
+
     def __init__(
         self,
         *,
@@ -590,10 +668,12 @@ class WatchResponse(_message.Message):
         contact: Global___Contact | None = ...,
         resumed: Global___TopicResumed | None = ...,
         fragment: Global___WatchFragment | None = ...,
+        place: Global___LogPlace | None = ...,
+        relation: Global___PlaceRelation.ValueType = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "resumed", b"resumed", "snapshot", b"snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "resumed", b"resumed", "snapshot", b"snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -857,6 +937,7 @@ class Contact(_message.Message):
     LEADER_FIELD_NUMBER: _builtins.int
     LEADER_ADDRESS_FIELD_NUMBER: _builtins.int
     CAUGHT_UP_FIELD_NUMBER: _builtins.int
+    HINDRANCE_FIELD_NUMBER: _builtins.int
     known_leader: _builtins.bool
     """Whether it knows a leader."""
     last_contact_ms: _builtins.int
@@ -869,6 +950,8 @@ class Contact(_message.Message):
     """HOST:PORT of the leader's port 8300, if known."""
     caught_up: _builtins.bool
     """Whether it has been as fresh as the leader at least once since it started. Before that, things may exist that it does not show."""
+    hindrance: _builtins.str
+    """Why it cannot reach barriers now, as a text for a person, such as a full disk. Empty: there is no reason, or only that it has no leader."""
     def __init__(
         self,
         *,
@@ -878,10 +961,11 @@ class Contact(_message.Message):
         leader: _builtins.str = ...,
         leader_address: _builtins.str = ...,
         caught_up: _builtins.bool = ...,
+        hindrance: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

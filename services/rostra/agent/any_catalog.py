@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, TypeVar
 
 from rostra.agent.in_turn import ask_in_turn
-from rostra.errors import NoServers
+from rostra.errors import NoServers, NotConnected, NotServed
 from rostra.model.autopilot import AutopilotChange, AutopilotState
 from rostra.model.catalog import CoordinateUpdate
 from rostra.model.coordinates import Coordinate
@@ -78,4 +78,7 @@ class AnyCatalog:
         def ask(upstream: Upstream) -> Awaitable[Found]:
             return call(CatalogClient(upstream.channel, datacenter))
 
-        return await ask_in_turn(self._upstreams.candidates(), ask, NoServers(self._upstreams.sought()), again=again)
+        try:
+            return await ask_in_turn(self._upstreams.candidates(), ask, NoServers(self._upstreams.sought()), again=again)
+        except NotConnected as error:
+            raise NotServed(f"no catalog answers this agent: {error.why}") from None

@@ -85,7 +85,7 @@ class CatalogKeys:
             client = self._client(channel, datacenter)
             return (await client.transact(transaction, consistency, request_id=request_id))[1]
 
-        return await self._current.ask(transact)
+        return await self._current.ask(transact, only_once=True)
 
     def _found(self, answer: keys_pb2.GetKeysResponse) -> FoundKeys:
         """Converts an answer. A catalog in this process gives the same one while it is true."""
@@ -110,7 +110,11 @@ class CatalogSessions:
 
     async def create(self, session: Session, datacenter: str = "") -> str:
         request_id = secrets.token_bytes(REQUEST_ID_BYTES)  # a repeated request gets the same session
-        return (await self._current.ask(lambda channel: SessionClient(channel, datacenter).create(session, request_id=request_id)))[0]
+
+        async def create(channel: aio.Channel) -> str:
+            return (await SessionClient(channel, datacenter).create(session, request_id=request_id))[0]
+
+        return await self._current.ask(create, only_once=True)
 
     async def destroy(self, session_id: str, datacenter: str = "") -> None:
         await self._current.ask(lambda channel: SessionClient(channel, datacenter).destroy(session_id))

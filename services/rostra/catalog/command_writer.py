@@ -13,8 +13,9 @@ import secrets
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from rostra.catalog.read_rounds import NO_CONSENSUS
 from rostra.catalog.results import CommandOutcome
-from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, RostraError, UnknownOutcome
+from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, NotServed, RostraError, UnknownOutcome
 from rostra.model.catalog import Command
 from rostra.model.commands import EncodedCommand, check_command, encode_command
 from rostra.model.consensus import Committed
@@ -107,6 +108,7 @@ class CommandWriter:
         self._queue: dict[bytes, _Write] = {}
         self._queued = asyncio.Event()
         self._last_sequence = 0
+        self._is_cut_off = False
         self._forwarded: set[asyncio.Future[list[Committed | RostraError]]] = set()
 
     def __len__(self) -> int:
@@ -177,7 +179,7 @@ class CommandWriter:
         check_command(command)
         timeout_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
         if self._patience_s(self._hold_s) <= 0:
-            raise NoLeader
+            raise self._not_done()
         request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
         known = self._known(request_id)
         if known is not None:
@@ -231,9 +233,11 @@ class CommandWriter:
             try:
                 async with self._consensus.propose() as stream:
                     backoff.reset()
+                    self._is_cut_off = False
                     await run_until_first_ends(receive=self._receive(stream), send=self._send(stream))
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
+            self._is_cut_off = True
             self._stream_lost()
             await asyncio.sleep(backoff.next_delay_s())
 
@@ -390,9 +394,15 @@ class CommandWriter:
 
     def _expire(self, waiter: Waiter) -> None:
         write = waiter.write
-        error = _final_error(write, NoLeader())
+        error = _final_error(write, self._not_done())
         self.leave(waiter)
         waiter.tell(CommandOutcome(0, error))
+
+    def _not_done(self) -> NoLeader:
+        """The error for a write that no leader has accepted. It names the cause."""
+        if self._is_cut_off:
+            return NotServed(NO_CONSENSUS)
+        return NotServed("the leader did not accept the write in time") if self._patience_s(self._hold_s) >= self._hold_s else NoLeader()
 
     def _forget(self, write: _Write) -> None:
         if self._writes.get(write.request_id) is write:

@@ -10,7 +10,7 @@ from grpc import aio
 
 from rostra.catalog.datacenters import ConnectElsewhere
 from rostra.catalog.leadership import LeadershipWatch
-from rostra.errors import NoLeader, NotLeader, NotReady, RostraError, Unavailable
+from rostra.errors import NoLeader, NotConnected, NotLeader, NotReady, NotServed, RostraError, Timeout, Unavailable
 from rostra.model.identity import Identity
 
 TRY_AGAIN_S: Final = 0.05
@@ -43,15 +43,15 @@ class LeaderChannel:
         return self._leader[1]
 
     async def ask(self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], patience_s: float) -> T:
-        """Calls ``here`` if this server leads, else ``there``. During an election, tries again for ``patience_s``. The request must have
-        the same effect if it is repeated."""
+        """Calls ``here`` if this server leads, else ``there``. During an election, or if the leader does not answer in time, tries again
+        for ``patience_s``. The request must have the same effect if it is repeated."""
         until = asyncio.get_running_loop().time() + patience_s
         while True:
             try:
                 return await here() if self.is_here else await there(await self.get())
-            except Unavailable as error:
+            except (Unavailable, Timeout) as error:
                 if asyncio.get_running_loop().time() >= until:
-                    raise _as_seen_by_clients(error) from None
+                    raise self._as_seen_by_clients(error) from None
             await asyncio.sleep(TRY_AGAIN_S)
 
     async def close(self) -> None:
@@ -59,6 +59,8 @@ class LeaderChannel:
             leader, self._leader = self._leader, None
             await leader[1].close()
 
-
-def _as_seen_by_clients(error: RostraError) -> RostraError:
-    return NoLeader() if isinstance(error, NotLeader | NotReady) else error
+    def _as_seen_by_clients(self, error: RostraError) -> RostraError:
+        if not isinstance(error, NotLeader | NotReady | NotConnected):
+            return error
+        leader = self._leadership.current.leader
+        return NotServed(f"the leader {leader} does not serve requests now: {error}") if leader else NoLeader()

@@ -8,12 +8,13 @@ A read that finds no other one asks by a direct call, which takes less time than
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import random
 from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog import metrics
-from rostra.errors import NoLeader, RostraError
+from rostra.errors import NoLeader, NotServed, RostraError
 from rostra.model.consistency import Consistency
 from rostra.role_clients.consensus import ConsensusClient, ReadIndexStream, RoundResult
 from rostra.rpc.back_off import BackOff
@@ -22,6 +23,9 @@ from rostra.views.applied_index import AppliedIndex
 
 ASK_AGAIN_S: Final = 0.02
 """Pause after a failed round."""
+LOOK_S: Final = 0.5
+"""While reads wait, consensus is asked at this interval whether its disk is full."""
+NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
 
 _ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
@@ -59,24 +63,49 @@ class ReadRounds:
         self._batches = {consistency: _Batches() for consistency in _ROUNDS}
         self._asked = asyncio.Event()
         self._last_number = 0
+        self._read_index = 0
+        self._is_cut_off = False
+        self._is_disk_full = False
+        self._look_at_disk = asyncio.Event()
 
     async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
-        """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``NoLeader``
+        """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``failure()``
         after ``timeout_s`` (default and maximum: the hold time). ``read_index``: the result of ``local_read_index``, if the caller has it
         already."""
         if consistency is Consistency.STALE:
             return self._applied.index
         limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
         limit_s = min(limit_s, self._patience_s(self._hold_s))
+        self._look_at_disk.set()
         if limit_s <= 0:
-            raise NoLeader
+            raise self.failure()
         try:
             async with asyncio.timeout(limit_s):
                 index = (self.local_read_index(consistency) if read_index is None else read_index) or await self._round(consistency)
+                self._read_index = index
                 await self._applied.wait_for(index)
-        except TimeoutError:
-            raise NoLeader from None
+        except (TimeoutError, NoLeader):
+            raise self.failure() from None
         return index
+
+    def failure(self) -> NoLeader:
+        """The error for a read that this server cannot make fresh now. It names the cause."""
+        if hindrance := self.hindrance():
+            return NotServed(hindrance)
+        return NotServed("the leader did not answer in time") if self._knows_leader() else NoLeader()
+
+    def hindrance(self) -> str:
+        """Why reads wait, if the cause is in this server; else empty."""
+        if self._is_cut_off:
+            return NO_CONSENSUS
+        if self._is_disk_full:
+            return "the disk of the server is full"
+        if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_in_doubt):
+            return f"the server is still catching up with the leader: it has applied {self._applied.index} of {self._read_index} entries"
+        return ""
+
+    def _knows_leader(self) -> bool:
+        return self._patience_s(self._hold_s) >= self._hold_s
 
     def fresh_index_now(self, consistency: Consistency) -> int:
         """The result of ``wait_until_fresh`` if it would not have to wait; else 0."""
@@ -99,11 +128,22 @@ class ReadRounds:
             try:
                 async with self._consensus.read_index() as stream:
                     backoff.reset()
-                    await run_until_first_ends(receive=self._receive(stream), send=self._send(stream))
+                    self._is_cut_off = False
+                    await run_until_first_ends(receive=self._receive(stream), send=self._send(stream), disk=self._watch_disk())
             except RostraError:
                 pass  # the driver also depends on consensus, and logs the reason
+            self._is_cut_off = True
             self._stream_lost()
             await asyncio.sleep(backoff.next_delay_s())
+
+    async def _watch_disk(self) -> None:
+        while True:
+            if not self._is_disk_full:
+                await self._look_at_disk.wait()
+            await asyncio.sleep(LOOK_S)
+            self._look_at_disk.clear()
+            with contextlib.suppress(RostraError):
+                self._is_disk_full = "disk_full" in (await self._consensus.get_status(LOOK_S)).stats
 
     async def _round(self, consistency: Consistency) -> int:
         batches = self._batches[consistency]

@@ -48,6 +48,7 @@ from rostra.model.catalog import Command, CommandGroup, CoordinateUpdate, Deregi
 from rostra.model.keys import KeyOperation, Transaction, TransactionResult
 from rostra.model.queries import RemoveQuery, SetQuery
 from rostra.model.sessions import CreateSession, DestroySession
+from rostra.views.history import Place, Relation, Timeline
 
 NOTHING_TOUCHED: Final[Touched] = {}
 
@@ -64,7 +65,8 @@ class ApplyResult(Struct, frozen=True):
 
 class CatalogState:
     """The replicated state. ``autopilot`` is None until it is first written. ``applied_index``, ``applied_term`` and ``time_ns`` are those
-    of the last entry; ``time_ns`` is the only clock. ``changes`` is not replicated."""
+    of the last entry; ``time_ns`` is the only clock. ``changes`` is not replicated, nor is ``term_before``, the term of the entry before
+    the last; 0: unknown."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -76,6 +78,17 @@ class CatalogState:
         self.applied_index = 0
         self.applied_term = 0
         self.time_ns = 0
+        self.term_before = 0
+        self._timeline = Timeline()
+
+    @property
+    def place(self) -> Place:
+        """The last entry."""
+        return Place(self.applied_index, self.time_ns + self.applied_term)
+
+    def relation(self, place: Place) -> Relation:
+        """What a place is to the log that this state was made of."""
+        return self._timeline.relation(place, self.place)
 
     def apply(self, index: int, term: int, time_ns: int, command: Command, request_id: bytes = b"") -> ApplyResult:
         """Applies the command of the next log entry. If the request ID was applied before, returns the first outcome and changes
@@ -119,6 +132,8 @@ class CatalogState:
     def skip(self, index: int, term: int, time_ns: int) -> None:
         """Advances past the next log entry without a command."""
         assert index == self.applied_index + 1, f"entry {index} after {self.applied_index}"
+        self._timeline.add(self.time_ns + self.applied_term)
+        self.term_before = self.applied_term
         self.applied_index, self.applied_term, self.time_ns = index, term, max(time_ns, self.time_ns)
         self.store.keys.locks.expire(self.time_ns)
         if self.staging is not None and self.staging.is_over(self.time_ns):

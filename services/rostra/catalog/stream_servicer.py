@@ -18,6 +18,7 @@ from rostra.catalog.audit_log import StreamRecording
 from rostra.catalog.command_rights import check_command
 from rostra.catalog.command_writer import Waiter
 from rostra.catalog.datacenters import RemoteMethod
+from rostra.catalog.older_watchers import OlderWatchers
 from rostra.catalog.parts import CatalogParts
 from rostra.catalog.results import CommandOutcome
 from rostra.catalog.stream_results import StreamResults, StreamWrite
@@ -37,6 +38,7 @@ from rostra.rpc.stream_tasks import StreamTasks
 from rostra.rpc.time_slices import TimeSlice
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.views.history import Place, Relation
 from rostra.views.publisher import Publisher
 from rostra.views.session import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
 
@@ -45,6 +47,8 @@ MAX_BARRIERS: Final = 64
 MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``views.publisher``)."""
 FRAGMENT_BYTES: Final = 512 * 1024
+CONFIRM_S: Final = 0.8
+"""How long the opening of a stream waits for the leader. The client waits a second for the Hello."""
 
 _CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in Consistency}}
 
@@ -62,6 +66,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._writes = parts.writes
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
+        self._older = OlderWatchers(parts)
         self._watches: set[_Watch] = set()
         self._watches_by_id: dict[int, _Watch] = {}
         self._was_fresh = False
@@ -115,10 +120,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     yield answer
             return
         if not self._driver.is_caught_up(self._leadership.commit_index):
-            raise NotReady("the catalog has not caught up with the log yet")
+            raise NotReady("the catalog has not caught up with the log yet") if self._contact().known_leader else self._reads.failure()
         check_hello(opening.hello, self._driver.cluster_id)
-        yield catalog_stream_pb2.WatchResponse(hello=self._hello())
-        watch = _Watch()
+        watch = _Watch(opening.hello)
+        yield await self._welcome(opening, watch)
         self._watches.add(watch)
         if opening.watch_id:
             self._watches_by_id[opening.watch_id] = watch
@@ -131,9 +136,13 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     watch.changed.clear()
                     time_slice = TimeSlice()  # a long snapshot would fill the whole queue to a client in this process without a break
                     while sends := watch.session.turn():
+                        place = self._advance(watch)
+                        if watch.error is not None:
+                            break
                         for send in sends:
-                            for message in _messages(send):
+                            for message in _messages(send, place, self._reads.hindrance):
                                 yield message
+                            place = None
                         if time_slice.is_over():
                             await time_slice.next()
                     await watch.changed.wait()
@@ -217,6 +226,37 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     # --- watches ---
 
+    async def _welcome(self, opening: catalog_stream_pb2.WatchRequest, watch: _Watch) -> catalog_stream_pb2.WatchResponse:
+        """The Hello, with what the watcher's place is to the log. If the two differ, only the leader can say which one is outdated."""
+        if not opening.HasField("place"):
+            watch.cluster_id = self._older.cluster_id(opening.hello)
+            return catalog_stream_pb2.WatchResponse(hello=make_hello(self._identity, "catalog", watch.cluster_id))
+        place = Place(opening.place.index, opening.place.stamp)
+        if self._driver.state.relation(place) is Relation.OTHER:
+            await self._reads.wait_until_fresh(Consistency.CONSISTENT, CONFIRM_S)
+        relation = self._driver.state.relation(place)
+        watch.cluster_id = self._driver.cluster_id
+        watch.place = place if relation is Relation.AHEAD else self._driver.state.place
+        return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
+
+    def _advance(self, watch: _Watch) -> Place | None:
+        """Returns the place for the messages of this turn; None if the watcher gets none. Ends the stream if the state may not be of the
+        watcher's log: the next opening decides."""
+        if watch.place is None:
+            return None
+        state = self._driver.state
+        relation = state.relation(watch.place)
+        if relation is Relation.SAME:
+            watch.place = state.place
+            return watch.place
+        if relation is not Relation.AHEAD:
+            watch.end(Resync("the catalog may have another log than the views"))
+        return None
+
+    async def _end_if_misled(self, watch: _Watch, topic: Topic, index: int) -> None:
+        if await self._older.is_misled(watch.hello, topic, index):
+            watch.end(Resync("the log was put back"))
+
     async def _take_watch_requests(self, requests: Any, watch: _Watch, stream_tasks: StreamTasks) -> None:
         try:
             async for request in requests:
@@ -243,6 +283,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         except RostraError as error:
             watch.session.refuse(request.subscription, error)
             return
+        resume_index = request.resume_index if request.resume_cluster_id == watch.cluster_id else 0
+        if watch.place is None and watch.doubts < MAX_BARRIERS and self._older.doubts(watch.hello, topic, resume_index):
+            watch.doubts += 1
+            stream_tasks.start(self._end_if_misled(watch, topic, resume_index), "catalog: view of an older agent")
         caller = self._access.caller_now(secret)
         if caller is None:
             watch.coming.add(request.subscription)
@@ -267,7 +311,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._open(watch, request, topic, secret, caller)
 
     def _open(self, watch: _Watch, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str, caller: Caller | None) -> None:
-        resumes = bool(request.resume_index) and request.resume_cluster_id == self._driver.cluster_id
+        resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         publisher: Publisher
         if topic.kind is TopicKind.ACCESS and topic.name:
             publisher = self._tokens.open(digest(secret))
@@ -353,9 +397,14 @@ def _consistency(request: catalog_stream_pb2.Barrier | catalog_stream_pb2.GetBar
 
 
 class _Watch:
-    """One Watch stream."""
+    """One Watch stream. ``cluster_id`` is the one that the watcher was told. ``place`` is the last one that it has; None if it named none.
+    ``doubts`` counts the views of such a watcher that were compared with the leader's state."""
 
-    def __init__(self) -> None:
+    def __init__(self, hello: common_pb2.Hello) -> None:
+        self.hello = hello
+        self.cluster_id = ""
+        self.place: Place | None = None
+        self.doubts = 0
         self.changed = asyncio.Event()
         self.session = WatchSession(self.changed.set)
         self.barriers = 0
@@ -439,10 +488,14 @@ def _topic(message: catalog_stream_pb2.Topic) -> Topic:
     return topic
 
 
-def _messages(send: Send) -> Iterable[catalog_stream_pb2.WatchResponse]:
+def _messages(send: Send, place: Place | None, hindrance: Callable[[], str]) -> Iterable[catalog_stream_pb2.WatchResponse]:
     """The message to send, split into fragments if it is too large. A single entry can be too large: a service has any number of checks,
     and a summary has the tags of any number of instances."""
     response = _response(send)
+    if place is not None:
+        response.place.index, response.place.stamp = place.index, place.stamp
+    if isinstance(send, SendContact):
+        response.contact.hindrance = hindrance()
     if not isinstance(send, SendPart) or len(send.part.entries) <= MAX_WHOLE_BYTES:
         return (response,)
     data = response.SerializeToString()
@@ -483,9 +536,9 @@ def _response(send: Send) -> catalog_stream_pb2.WatchResponse:
     return message
 
 
-ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now"
+ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"
 
 
 def another_cluster() -> Resync:
-    """The error that ends the Watch streams if consensus now belongs to another cluster."""
+    """The error that ends the Watch streams if consensus now belongs to another cluster, or its log was put back."""
     return Resync(ANOTHER_CLUSTER)

@@ -61,19 +61,19 @@ class TokenTopics:
         try:
             grants = self._access.grants_now(bytes.fromhex(publisher.topic.name))
         except NotReady:
-            task = asyncio.get_running_loop().create_task(self._renew_later(publisher, index), name="catalog: long policy")
+            task = asyncio.get_running_loop().create_task(self._renew_later(publisher), name="catalog: long policy")
             self._preparing.add(task)
             task.add_done_callback(self._preparing.discard)
             return
         publisher.depends_on = _links(grants)
         if is_new or index <= publisher.index:
-            publisher.reset(max(index, publisher.index), () if grants is None else [Entry("", index, grants)])
+            publisher.reset(self._index(), () if grants is None else [Entry("", index, grants)])
         else:
             publisher.publish(index, [Entry("", index, grants)])
 
-    async def _renew_later(self, publisher: TokenPublisher, index: int) -> None:
+    async def _renew_later(self, publisher: TokenPublisher) -> None:
         await self._access.prepare(bytes.fromhex(publisher.topic.name))
-        self._renew(publisher, index, is_new=True)
+        self._renew(publisher, self._index(), is_new=True)
 
 
 def _links(grants: TokenGrants | None) -> frozenset[str]:

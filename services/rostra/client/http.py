@@ -28,11 +28,12 @@ PAUSE_MIN_S, PAUSE_MAX_S = 0.05, 2.0
 OVERLOADED: Final = frozenset({429, 502, 503, 504})
 UNDONE: Final = (
     "No cluster leader", "No known Consul servers", "failed to get conn", "rpc error getting client",
+    "No known servers", "no catalog answers", "no catalog has answered",
     "Missing node registration", "Missing check 'serfHealth' registration",
 )  # fmt: skip
-"""Texts of Consul with the status 500 if it had nobody to send the request to, or does not know its own node yet. Other such texts are
-about the request itself."""
-UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout")
+"""Texts of an agent with the status 500 if it had nobody to send the request to, or does not know its own node yet. Other such texts
+are about the request itself."""
+UNKNOWN: Final = ("leadership lost", "EOF", "connection reset", "i/o timeout", "may or may not have been applied")
 """If it sent the request on and got no answer."""
 REFUSALS: Final = {403: Forbidden, 404: NotFound}
 REASON_SIZE_MAX: Final = 500

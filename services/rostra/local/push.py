@@ -81,6 +81,7 @@ class Push:
         self._heard_at = -math.inf
         self._is_silent = False
         self._is_blind = False
+        self._has_new_history = False
         self._pushed: set[str] = set()
 
     def note(self, keys: Collection[str]) -> None:
@@ -120,10 +121,32 @@ class Push:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_in_line(), name="local: anti-entropy")
             group.create_task(self._watch_loads(), name="local: loads")
+            group.create_task(self._watch_history(), name="local: history")
+
+    async def _watch_history(self) -> None:
+        """Schedules a full comparison when the views begin a new history: the log may have been put back, and may lack what it had of
+        this node. Every token may watch the list of nodes, whatever it may see of it."""
+        seen = ""
+        while True:
+            try:
+                with acting_for(""):
+                    reading = await self._reader.wait((NODES,), lambda reading: reading.views[0].history != seen, timeout_s=WATCH_S)  # noqa: B023
+            except RostraError:
+                await asyncio.sleep(UNDISTURBED_S)
+                continue
+            if seen not in ("", reading.views[0].history):
+                self._has_new_history = True
+                self._compare_soon(self._nodes)
+            seen = reading.views[0].history
+
+    def _compare_soon(self, nodes: int) -> None:
+        """A random delay spreads the comparisons of all nodes."""
+        self._compare_at = min(self._compare_at, asyncio.get_running_loop().time() + nodes * SPREAD_S * self._rng.random())
+        self._news.set()
 
     async def _watch_loads(self) -> None:
         """Schedules a full comparison when the view of this node was loaded again: a backup was restored, or the view comes from another
-        server now. A random delay spreads the comparisons of all nodes."""
+        server now."""
         topic = Topic(TopicKind.NODE, self._state.node.name)
         seen: int | None = None
         while True:
@@ -135,9 +158,7 @@ class Push:
                 continue
             loads, nodes = _loads(reading), len(reading.views[1])
             if seen is not None and loads not in (0, seen):
-                loop = asyncio.get_running_loop()
-                self._compare_at = min(self._compare_at, loop.time() + nodes * SPREAD_S * self._rng.random())
-                self._news.set()
+                self._compare_soon(nodes)
             seen = loads or seen
 
     async def _keep_in_line(self) -> None:
@@ -190,19 +211,20 @@ class Push:
         except PermissionDenied as error:
             self._go_on_blind(error, loop)
             return
-        self._is_blind = False
+        self._is_blind = self._has_new_history = False
         self._nodes = len(nodes)
         self._difference.compare(node.values(), loop.time())
         self._settle(self._callers.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._nodes) * self._rng.uniform(1.0, 1.5)
 
     def _go_on_blind(self, refusal: PermissionDenied, loop: asyncio.AbstractEventLoop) -> None:
-        """Without the right to read what the catalog has of this node, everything is sent once, and then only changes."""
+        """Without the right to read what the catalog has of this node, everything is sent once for each history, and then only
+        changes."""
         if not self._is_blind:
             log.warning("the agent's token cannot read what the catalog has of this node", extra={"reason": refusal})
-        if not self._is_blind and not self.synced:
+        if self._has_new_history or not (self._is_blind or self.synced):
             self._difference.compare((), loop.time())
-        self._is_blind = True
+        self._is_blind, self._has_new_history = True, False
         self._compare_at = loop.time() + RETRY_S * self._rng.uniform(1.0, 1.5)
 
     async def _push_all(self, loop: asyncio.AbstractEventLoop) -> list[RostraError]:

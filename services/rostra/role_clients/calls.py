@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, Final
 
 from grpc import aio
@@ -26,5 +27,10 @@ async def answer_of(call: Any) -> Any:
         return readable(await call)
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
-    except aio.UsageError as error:
-        raise Unavailable(str(error)) from None
+    except aio.UsageError:
+        raise Unavailable("the channel to the server was closed") from None
+    except asyncio.CancelledError:
+        task = asyncio.current_task()
+        if task is None or task.cancelling():
+            raise
+        raise Unavailable("the channel to the server was closed during the call: connection reset") from None

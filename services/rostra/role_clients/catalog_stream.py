@@ -29,6 +29,7 @@ from rostra.rpc.status import error_from_detail
 from rostra.rpc.time_slices import CHECK_EVERY, in_slices
 from rostra.v1 import catalog_stream_pb2, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.views.history import Place, Relation
 from rostra.views.messages import (
     BarrierAnswer,
     BarrierRequest,
@@ -45,6 +46,8 @@ from rostra.views.messages import (
 
 MAX_WRITE_BYTES: Final = (1 << 20) - 1024
 """Maximum size of a write. A message may have 1 MiB; this leaves room for the fields around a command."""
+
+_RELATIONS: Final = {each.value: each for each in Relation}
 
 
 class NumberedWrite(Struct, frozen=True):
@@ -74,10 +77,12 @@ class CatalogStreamClient:
         self.is_near = isinstance(channel, InProcessChannel)
         self._hello = make_hello(identity, role, datacenter=datacenter)
 
-    def watch(self) -> WatchStream:
-        """A Watch stream. Use it as an async context manager."""
+    def watch(self, place: Place | None = None) -> WatchStream:
+        """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare."""
         watch_id = secrets.randbits(63) | 1
         opening = catalog_stream_pb2.WatchRequest(hello=self._hello, watch_id=watch_id)
+        if place is not None:
+            opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
 
     def write(self, watch_id: int = 0) -> WriteStream:
@@ -98,6 +103,9 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
     """Sends subscriptions and barriers, and receives their events.
 
     For a catalog in this process, ``reach`` answers a barrier by a direct call. ``get_barrier`` is None for other catalogs.
+
+    ``relation`` is what the server says about the place in the opening. No event so far shows an entry after ``place``. ``hindrance`` is
+    why the server reaches no barrier, by its last contact; None before the first.
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -109,6 +117,13 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             for each in Consistency
         }
         self._received = 0
+        self.relation = Relation.SAME
+        self.place = Place()
+        self.hindrance: str | None = None
+
+    def _accept(self, message: Any) -> None:
+        super()._accept(message)
+        self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
 
     @property
     def is_near(self) -> bool:
@@ -130,7 +145,14 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
     async def receive(self) -> WatchEvent:
         """The next event. Skips messages that this version does not know."""
         while True:
-            event = await _watch_event(await self._read_whole())
+            message = await self._read_whole()
+            event = await _watch_event(message)
+            if message.HasField("place"):
+                self.place = Place(message.place.index, message.place.stamp)
+            elif not self.place.stamp:  # an older server
+                self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
+            if isinstance(event, Contact):
+                self.hindrance = message.contact.hindrance
             self._received += 1  # only after decoding: before that, no view can have the content
             if event is not None:
                 return event

@@ -37,8 +37,8 @@ class BidiStream(Generic[Request, Response]):
     async def __aenter__(self) -> Self:
         try:
             self._call = self._method()
-        except aio.UsageError as error:
-            raise Unavailable(str(error)) from None
+        except aio.UsageError:
+            raise Unavailable("the channel to the server was closed") from None
         try:
             async with asyncio.timeout(HELLO_TIMEOUT_S):
                 for message in self._opening:

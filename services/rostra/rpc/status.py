@@ -36,8 +36,10 @@ _TABLE: Final[dict[type[errors.RostraError], tuple[grpc.StatusCode, int]]] = {
 }
 
 _NOT_REACHED: Final = re.compile(
-    r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(?P<where>\S+): .*(?:error|remote host): (?P<why>[^:]+)$"
+    r"failed to connect to all addresses; last error: \w+: (?:ipv[46]:)?(?P<where>\S+): (?:.*(?:error|remote host): (?=[^:]+$))?(?P<why>.+)"
 )
+NO_ANSWER: Final = "the server did not answer in time (i/o timeout)"
+"""Clients of Consul know "i/o timeout" and "connection reset": the request may have been done, and they repeat it if that is harmless."""
 
 _FROM_STATUS: Final[dict[grpc.StatusCode, type[errors.RostraError]]] = {
     grpc.StatusCode.INVALID_ARGUMENT: errors.BadRequest,
@@ -66,7 +68,7 @@ def http_status(error: errors.RostraError) -> int:
 def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
     """The data of the error as a protobuf message."""
     return common_pb2.ErrorDetail(
-        kind=type(error).__name__,
+        kind="NoLeader" if isinstance(error, errors.NoLeader) else type(error).__name__,
         message=str(error),
         field=getattr(error, "field", ""),
         leader=getattr(error, "leader", ""),
@@ -90,6 +92,8 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
             return errors.NoLeader(detail.message)
         case "NoServers":
             return errors.NoServers(detail.tried)
+        case "Timeout" if detail.message == "Deadline Exceeded":  # an older server passes gRPC's text on
+            return errors.Timeout(NO_ANSWER)
         case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
             kind: type[errors.RostraError] = getattr(errors, detail.kind)
             return kind(detail.message)
@@ -103,8 +107,7 @@ def error_from_rpc(error: aio.AioRpcError) -> errors.RostraError:
         if key == DETAIL_KEY and isinstance(value, bytes):
             with contextlib.suppress(DecodeError):  # then the status code decides
                 return error_from_detail(common_pb2.ErrorDetail.FromString(value))
-    kind = _FROM_STATUS.get(error.code(), errors.Unavailable)
-    return kind(_simplify(error.details() or error.code().name))
+    return _error_from_status(error.code(), error.details() or error.code().name)
 
 
 def readable(answer: T | None) -> T:
@@ -114,7 +117,19 @@ def readable(answer: T | None) -> T:
     return answer
 
 
-def _simplify(details: str) -> str:
-    """The address that cannot be reached, and the reason, without gRPC's internal details."""
-    found = _NOT_REACHED.search(details)
-    return f"{found['where']} cannot be reached: {found['why']}" if found is not None else details
+def _error_from_status(code: grpc.StatusCode, details: str) -> errors.RostraError:
+    """The error for a status without an ``ErrorDetail``. Most are made by gRPC itself, whose texts mean little to a user."""
+    if (found := _NOT_REACHED.search(details)) is not None:
+        return errors.NotConnected(found["where"], found["why"])
+    kind = _FROM_STATUS.get(code, errors.Unavailable)
+    match code:
+        case grpc.StatusCode.DEADLINE_EXCEEDED:
+            return kind(NO_ANSWER)
+        case grpc.StatusCode.UNAVAILABLE if "resol" in details:
+            return errors.NotConnected("the server", f"its name cannot be resolved (gRPC says: {details})")
+        case grpc.StatusCode.UNAVAILABLE | grpc.StatusCode.CANCELLED:
+            return kind(f"the server was lost during the call: connection reset (gRPC says: {details})")
+        case grpc.StatusCode.UNIMPLEMENTED:
+            return kind(f"the server does not offer this call; it may be of an older version (gRPC says: {details})")
+        case _:
+            return kind(f"the call to the server failed: {details}")

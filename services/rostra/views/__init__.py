@@ -7,6 +7,8 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``watch_driver``      the asyncio shell of the Watch stream; with ``upstreams`` (which catalog), ``near_leader`` and ``rebalance`` (when to
                       move to another one) and ``silence`` (when a server counts as dead)
 ``subscriptions``     the topics on the stream; each fills a ``view``, which is this process's copy of a topic
+``history``           whether the views are of the log that the servers have now, or of one from before it was put back
+``causes``            why no catalog serves this process, for the errors of requests
 ``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``topic_resolver``    finds the view for a name
 ``waiting_readers``   blocking reads, which wait for a view to change

@@ -165,8 +165,13 @@ class Callers:
     def lost(self) -> None:
         """Called when this process has lost its server."""
         if self._down_policy is DownPolicy.DENY:
-            for secret in tuple(self._known):
-                self._forget(secret)
+            self.forget_all()
+
+    def forget_all(self) -> None:
+        """Ends the rights of all tokens of the catalog. They are looked up again when the token is used again."""
+        self._holders.clear()  # first, so that no other holder is searched for each token
+        for secret in tuple(self._known):
+            self._forget(secret)
 
     async def rights(self, secret: str) -> Rights:
         """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired."""

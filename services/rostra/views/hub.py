@@ -97,6 +97,7 @@ class Hub:
         self.callers = Callers(self, datacenter or identity.datacenter, down_policy, Refusals())
         self._subscriptions.token_of = self.callers.token_of
         self._watch_driver.on_loss = self.callers.lost
+        self._watch_driver.on_other_log = self.callers.forget_all
         self._waiting_readers = WaitingReaders(self._find_views)
         self._watch_told = False
         """``AppliedWrite.watch_told`` of the last write."""
@@ -112,7 +113,7 @@ class Hub:
 
     @property
     def ready(self) -> bool:
-        """Whether the lists of nodes and services were ever loaded, so that stale reads get an answer."""
+        """Whether the lists of nodes and services are loaded, so that stale reads get an answer."""
         return self._subscriptions.nodes.loaded and self._subscriptions.services.loaded
 
     @property
@@ -127,6 +128,15 @@ class Hub:
     def upstream(self) -> str:
         """Address of the catalog that updates the views now; empty if there is none."""
         return self._watch_driver.upstream
+
+    @property
+    def silent(self) -> str:
+        """Address of the last catalog that was given up because it fell silent, and has not answered since; else empty."""
+        return self._watch_driver.silent
+
+    def no_leader_error(self) -> RostraError:
+        """Returns the error for a request that no catalog has served. It names the cause."""
+        return self._watch_driver.no_leader_error()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Returns the figures for ``rostra info``."""

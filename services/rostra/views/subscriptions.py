@@ -15,6 +15,7 @@ from typing import Final
 from rostra.errors import Busy, Resync
 from rostra.model.topics import NODES, SERVICES, Entry, Topic
 from rostra.views.barriers import Barrier
+from rostra.views.history import History, Place, Relation
 from rostra.views.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.views.view import View
 
@@ -23,7 +24,8 @@ EVERYTHING: Final = "*"
 
 
 class TopicSubscription:
-    """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot.
+    """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
+    the view has a snapshot, and may be read.
 
     ``number`` is its number on the stream (0: not on the stream). ``subscribed_at`` and ``live_at`` are positions; ``live_at`` is None
     until the topic is live. ``parts`` are the entries of an incomplete snapshot. ``offered``: the server may resume the topic instead of
@@ -33,6 +35,7 @@ class TopicSubscription:
     __slots__ = (
         "last_used",
         "live_at",
+        "loaded",
         "number",
         "offered",
         "parts",
@@ -47,6 +50,7 @@ class TopicSubscription:
     def __init__(self, topic: Topic, now: float) -> None:
         self.topic = topic
         self.view = View(topic)
+        self.loaded = False
         self.last_used = now
         self.pins = 0
         self.visible_set = ""
@@ -61,10 +65,10 @@ class TopicSubscription:
         self.offered = False
         self.resumes_to: int | None = None
 
-    @property
-    def loaded(self) -> bool:
-        """Whether the view has ever had a snapshot."""
-        return self.view.cluster_id != ""
+    def drop(self) -> None:
+        """Empties the view, because its readers may no longer see it."""
+        self.loaded = False
+        self.view.drop()
 
 
 class Pins:
@@ -109,6 +113,7 @@ class Subscriptions:
         """Topics that were released because of the rights of their token, for the driver."""
         self._opened_at: int | None = None
         self.cluster_id = ""
+        self.history = History()
         self.changes = 0
         """Grows with every change of a view, and with every view that is added or released."""
         self.nodes = self._add(NODES, 0.0)
@@ -147,12 +152,28 @@ class Subscriptions:
     def live_count(self) -> int:
         return sum(subscription.live_at is not None for subscription in self._topics.values())
 
-    def open(self, cluster_id: str) -> None:
-        """Starts a stream: subscribes to every topic, the lists first. A topic is resumed if its view is of the same cluster."""
+    def open(self, cluster_id: str, relation: Relation = Relation.SAME) -> None:
+        """Starts a stream: subscribes to every topic, the lists first. A topic is resumed if its view is of the server's log. ``relation``
+        is what the server says about ``history.place``. Raises ``Resync`` if the server would take a view back in time."""
+        if cluster_id != self.cluster_id or relation is Relation.OTHER:
+            self.forget()
+        elif relation is Relation.UNKNOWN:
+            self.history.begin(self.history.place)
+        elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
+            raise Resync("the server lags behind views that have to be loaded again")
+        self.history.opened()
         self._opened_at, self.cluster_id = next(self._positions), cluster_id
         for subscription in (self.nodes, self.services, *self._topics.values()):
             if subscription.number == 0:
                 self._subscribe(subscription)
+
+    def forget(self) -> None:
+        """Lets no view be read until its next snapshot, because the log that it shows is gone. The entries stay until then, so that a
+        reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
+        self.history.begin(Place())
+        self.changes += 1
+        for subscription in self._topics.values():
+            subscription.loaded = False
 
     def close(self) -> None:
         """Ends the stream. The views keep their state."""
@@ -166,6 +187,11 @@ class Subscriptions:
     def has_requests(self) -> bool:
         """Whether there is a request to send."""
         return bool(self._outbox)
+
+    def topic_of(self, number: int) -> Topic | None:
+        """Returns the topic with that number on the stream, or None."""
+        subscription = self._numbers.get(number)
+        return None if subscription is None else subscription.topic
 
     def take(self) -> Subscribe | Unsubscribe | None:
         """Returns the next request to send, or None."""
@@ -189,8 +215,11 @@ class Subscriptions:
         if part.more:
             return None
         subscription.parts = None
-        subscription.view.hides = part.hides
-        subscription.view.load(self.cluster_id, part.index, parts)
+        view, index = subscription.view, part.index
+        if subscription.loaded and view.history != self.history.name:
+            index = max(index, view.index)  # the server is past the view, and the topic was the same then: its index need not go back
+        view.hides, subscription.loaded = part.hides, True
+        view.load(self.history.name, index, parts)
         self.changes += 1
         return self._live(subscription)
 
@@ -225,7 +254,7 @@ class Subscriptions:
         del self._numbers[subscription.number], self._topics[subscription.topic]
         self.changes += 1
         subscription.forget_stream()
-        subscription.view.drop()
+        subscription.drop()
         return subscription
 
     def release(self, topic: Topic) -> None:
@@ -252,15 +281,15 @@ class Subscriptions:
         subscription.number, subscription.subscribed_at = self._last_number, next(self._positions)
         self._numbers[self._last_number] = subscription
         view = subscription.view
-        subscription.offered = subscription.loaded and view.cluster_id == self.cluster_id and view.index > 0
-        index, cluster_id = (view.index, view.cluster_id) if subscription.offered else (0, "")
+        subscription.offered = subscription.loaded and view.history == self.history.name and view.index > 0
+        index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
         token = self.token_of(subscription.topic)
         self._outbox.append(Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set))
 
     def _drop(self, subscription: TopicSubscription) -> None:
         """Releases a topic whose token may no longer see what the topic stands for. Its readers have to find out what they may see."""
         self._release(subscription)
-        subscription.view.drop()
+        subscription.drop()
         self.dropped.append(subscription)
 
     def _caught_up(self, subscription: TopicSubscription) -> TopicSubscription | None:

@@ -98,7 +98,7 @@ class _Absent:
         self._views: dict[Topic, View] = {}
 
     def view(self, topic: Topic) -> View:
-        as_of = (self.list.view.cluster_id, self.list.view.index)
+        as_of = (self.list.view.history, self.list.view.index)
         if as_of != self._as_of or len(self._views) >= MAX_ABSENT:
             self._views.clear()
             self._as_of = as_of

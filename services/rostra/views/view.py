@@ -1,6 +1,6 @@
 """A view: this process's copy of a topic. It has the entries in order of key, and caches what readers render from them.
 
-A view never goes back in time: it drops a snapshot or delta that is older than its own state, unless the cluster is a different one.
+A view never goes back in time: it drops a snapshot or delta that is older than its own state, unless it is of another ``history``.
 After a change, only the changed entries are rendered again: ``fragments`` caches the result for each entry until that entry changes.
 """
 
@@ -24,13 +24,14 @@ _LOADS: Final = itertools.count(1)
 
 
 class View:
-    """One topic. ``index`` is the log index of its last change, deletions included. ``loads`` gets a new number with each snapshot; the
-    number is unique among all views of the process. ``hides``: it has entries that the token of its readers may not see."""
+    """One topic. ``index`` is the log index of its last change, deletions included. ``history`` names the log that the index belongs to;
+    empty: the view has no snapshot. ``loads`` gets a higher number with each snapshot; the number is unique among all views of the process.
+    ``hides``: it has entries that the token of its readers may not see."""
 
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
         self.index = 0
-        self.cluster_id = ""
+        self.history = ""
         self.loads = 0
         self.hides = False
         self._entries: SortedDict[str, Entry] = SortedDict()
@@ -110,11 +111,11 @@ class View:
         self._listeners.add(listener)
         return lambda: self._listeners.discard(listener)
 
-    def load(self, cluster_id: str, index: int, entries: Iterable[Entry]) -> bool:
+    def load(self, history: str, index: int, entries: Iterable[Entry]) -> bool:
         """Replaces the entries by a snapshot. Returns False, and drops the snapshot, if it is older than the view."""
-        if cluster_id == self.cluster_id and index < self.index:
+        if history == self.history and index < self.index:
             return False
-        self.cluster_id, self.index, self.loads = cluster_id, index, next(_LOADS)
+        self.history, self.index, self.loads = history, index, next(_LOADS)
         self._entries = SortedDict((entry.key, entry) for entry in entries)
         for known in self._fragments.values():
             known.clear()
@@ -139,7 +140,7 @@ class View:
 
     def drop(self) -> None:
         """Forgets everything, because the readers may no longer see it."""
-        self.index, self.cluster_id = 0, ""
+        self.index, self.history = 0, ""
         self._entries = SortedDict()
         self._fragments.clear()
         self._changed()
@@ -156,7 +157,7 @@ class FrozenView(View):
 
     def __init__(self, live: View, entries: SortedDict[str, Entry]) -> None:
         super().__init__(live.topic)
-        self.index, self.cluster_id, self.loads, self.hides = live.index, live.cluster_id, live.loads, live.hides
+        self.index, self.history, self.loads, self.hides = live.index, live.history, live.loads, live.hides
         self._live = live
         self._in_order: Sequence[Entry] = list(map(entries.__getitem__, entries))
 

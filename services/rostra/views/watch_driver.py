@@ -14,18 +14,22 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from rostra.errors import NoLeader, NoServers, NotReady, PermissionDenied, RostraError, Unavailable
+from rostra.errors import NoLeader, NoServers, NotConnected, NotReady, NotServed, PermissionDenied, Resync, RostraError, Unavailable
 from rostra.model.consistency import Consistency, Contact
+from rostra.model.topics import Topic
 from rostra.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.rpc.back_off import BackOff
 from rostra.rpc.until_first_ends import run_until_first_ends
 from rostra.views import metrics
 from rostra.views.applied_index import AppliedIndex
 from rostra.views.barriers import Barrier, Barriers
+from rostra.views.causes import Causes
+from rostra.views.history import Relation
 from rostra.views.limits import HubLimits
 from rostra.views.messages import BarrierAnswer, Delta, Ended, Resumed, SnapshotPart, WatchEvent
 from rostra.views.near_leader import NearLeader
 from rostra.views.rebalance import Rebalance
+from rostra.views.session import UNASKED
 from rostra.views.silence import Silence
 from rostra.views.subscriptions import Subscriptions, TopicSubscription
 from rostra.views.upstreams import Rotation, Upstream, Upstreams
@@ -70,6 +74,11 @@ class WatchDriver:
         self._back_off = BackOff(rng)
         self.on_loss: Callable[[], None] = lambda: None
         """Called when the stream ends."""
+        self.on_other_log: Callable[[], None] = lambda: None
+        """Called when the views were dropped, because they are not of the log that the servers have."""
+        self._causes = Causes()
+        self._loading: Topic | None = None
+        """The last topic that came in several parts since a barrier was reached."""
         self._contact = Contact()
         self._silence: Silence | None = None
         self._opened_at = 0.0
@@ -118,8 +127,8 @@ class WatchDriver:
 
     def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
         """Implements ``BarrierReader.barrier_at_once``."""
-        # A barrier sent before the lists are live would cover nothing.
-        if self._stream is None or not self.subscriptions.lists_live:
+        # A barrier sent before the lists are live would cover nothing. One of a server behind the views may have to end the stream.
+        if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited:
             return None
         barrier = self.barriers.at_once(consistency, self._stream.reach)
         if barrier is not None:
@@ -155,9 +164,21 @@ class WatchDriver:
         self._to_send.set()
 
     def no_leader_error(self) -> RostraError:
-        """Returns the error for a request whose time is up without a leader."""
-        sought = () if self.upstream else self._upstreams.sought()
-        return NoServers(sought) if sought or not self._upstreams.candidates() else NoLeader()
+        """Returns the error for a request that no catalog has served in time. It names the cause."""
+        if self._stream is not None and self._stream.hindrance is not None:
+            return self._hindrance(self._stream)
+        addresses = [candidate.address for candidate in self._upstreams.candidates()]
+        return self._causes.error(addresses) if addresses else NoServers(self._upstreams.sought())
+
+    def _hindrance(self, stream: WatchStream) -> NoLeader:
+        """Returns why the server of the open stream has not answered a barrier."""
+        if stream.hindrance:
+            return NotServed(stream.hindrance)
+        if not self._contact.known_leader:
+            return NoLeader()
+        if self._loading is not None:  # without its name, which the token of the request may not know
+            return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
+        return NotServed("the leader did not answer in time")
 
     async def run(self) -> None:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""
@@ -173,12 +194,12 @@ class WatchDriver:
 
     async def _try(self, upstream: Upstream) -> None:
         try:
-            async with self._connect(upstream).watch() as stream:
+            async with self._connect(upstream).watch(self.subscriptions.history.place) as stream:
                 self._open(stream, upstream)
                 await run_until_first_ends(
                     views_watch_receiver=self._receive(stream),
                     views_watch_sender=self._send(stream),
-                    views_watchdog=self._watch_over(upstream),
+                    views_watchdog=self._watch_over(stream, upstream),
                 )
         except RostraError as error:
             self._log_loss(upstream, error)
@@ -195,13 +216,19 @@ class WatchDriver:
         level = logging.INFO if self.upstream else logging.DEBUG
         event = "catalog lost" if self.upstream else "catalog not reached"
         log.log(level, event, extra={"upstream": upstream.address, "error": str(error)})
+        refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
+        self._causes.note(
+            upstream.address, NotConnected(upstream.address, refusal) if refusal and isinstance(error, NotConnected) else error
+        )
         self._move_to = ""
         self._near_leader.lost(upstream.address, self._loop.time())
 
     def _open(self, stream: WatchStream, upstream: Upstream) -> None:
+        is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
+        if not is_same_cluster or stream.relation is Relation.OTHER:
+            self._drop_views(upstream.address, was_put_back=is_same_cluster)
+        self.subscriptions.open(stream.cluster_id, stream.relation)
         log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
-        if stream.cluster_id != self.subscriptions.cluster_id:
-            self.applied.restart(0)
         self._contact = self.contact
         self._stream, self.upstream, self._move_to = stream, upstream.address, ""
         if self.silent == upstream.address:
@@ -210,11 +237,18 @@ class WatchDriver:
         self._silence = Silence(self._limits.silence_s, self._limits.asked_silence_s, self._opened_at)
         self._check_alternatives()
         self._choose_move(self._opened_at)
-        self.subscriptions.open(stream.cluster_id)
         self._to_send.set()
 
+    def _drop_views(self, address: str, *, was_put_back: bool) -> None:
+        if was_put_back:
+            about = {"upstream": address, "seen_index": self.subscriptions.history.place.index}
+            log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
+        self.subscriptions.forget()
+        self.on_other_log()
+
     def _close(self) -> None:
-        self._stream, self.upstream = None, ""
+        self._stream, self.upstream, self._loading = None, "", None
+        self.applied.restart(0)  # the next writes may get their indexes from another log
         self.subscriptions.close()
         self.on_loss()
         self.barriers.lost()
@@ -253,6 +287,7 @@ class WatchDriver:
         while True:
             event = await stream.receive()
             silence.hear(self._loop.time())
+            self.subscriptions.history.reached(stream.place)
             self._take(event)
             if stream.is_near and len(self.applied):
                 self.update_applied()
@@ -267,8 +302,12 @@ class WatchDriver:
                 self._contact = event
                 if event.known_leader:
                     self.barriers.leader_seen()
+                    if self.subscriptions.history.awaited:
+                        self.probe()  # the answer tells whether the server lags, or its log was put back
             case SnapshotPart():
-                if not event.more:
+                if event.more:
+                    self._loading = self.subscriptions.topic_of(event.subscription)
+                else:
                     metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
                 self._came_live(self.subscriptions.snapshot(event))
                 while self.subscriptions.dropped:
@@ -303,11 +342,16 @@ class WatchDriver:
             if self._alone:
                 self._loop.call_later(delay_s, self._to_send.set)
                 return
-            raise Unavailable(f"barrier not reached: {answer.error}")
+            raise answer.error
+        if answer.number != UNASKED and self.subscriptions.history.is_lost(answer.index):
+            self._drop_views(self.upstream, was_put_back=True)
+            raise Resync("the log ends before the views")
         reached = self.barriers.reached(answer.number, answer.index)
         self._fresh(answer.index)
         if reached is not None:
             barrier, futures = reached
+            self._causes.clear()
+            self._loading = None
             for future in futures:
                 if not future.done():
                     future.set_result(barrier)
@@ -328,7 +372,7 @@ class WatchDriver:
         tally.barriers += 1
         tally.reads += served
 
-    async def _watch_over(self, upstream: Upstream) -> None:
+    async def _watch_over(self, stream: WatchStream, upstream: Upstream) -> None:
         silence = self._silence
         assert silence is not None, "the stream is open"
         while True:
@@ -348,11 +392,11 @@ class WatchDriver:
                 self.silent = upstream.address
                 raise Unavailable(reason)
             if self.barriers.overdue(now):
-                raise Unavailable("the server did not answer a barrier")
+                raise self._hindrance(stream)
             # The server may be cut off from the leader; another server may know it.
             lonely = self.barriers.leaderless and not self._contact.known_leader
             if lonely and not self._alone and now - self._opened_at > self._limits.patience_s:
-                raise Unavailable("the server knows no leader")
+                raise self._hindrance(stream)
 
     def _expire(self) -> None:
         self._expiry = None

@@ -162,7 +162,7 @@ class Assignments:
         clock = asyncio.get_running_loop().time
         while True:
             reading = await self._wait(shared, reader, topic)
-            if not reading.views[0].cluster_id:
+            if not reading.views[0].history:
                 continue  # the view was dropped since, because the rights of the token have changed
             shared.seen, started = _state(reading), clock()
             endpoints = await self._find(key, service.tag, reading)

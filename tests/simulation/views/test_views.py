@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.views import publisher
+from rostra.views import history, publisher
 
 from .world import TOPICS, World
 
@@ -50,6 +50,28 @@ def test_views_are_what_the_catalog_was_and_no_read_misses_what_was_committed(
     for _ in range(STEPS):
         trouble(world)
         world.run(world.some(0.05))
+    calm_down(world)
+    assert [hub.drops for hub in world.hubs] == [0, 0], "a server that lags was taken for one whose log was put back"
+
+
+@pytest.mark.parametrize("stamps", [history.MAX_STAMPS, 8], ids=["timeline", "short timeline"])
+@pytest.mark.parametrize("seed", SEEDS[:5])
+def test_after_the_log_was_put_back_no_read_shows_what_it_has_lost(seed: int, stamps: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(history, "MAX_STAMPS", stamps)
+    world = World(seed)
+    for step in range(1, STEPS):
+        trouble(world)
+        if step % 60 == 0:
+            world.put_back(max(0, world.committed - world.rng.choice((1, 3, 30))))
+            for _ in range(world.rng.choice((0, 0, 3, 40))):  # before any hub is back
+                world.commit(world.random_command())
+        world.run(world.some(0.05))
+    calm_down(world)
+    assert all(hub.drops <= len(world.lost_histories) for hub in world.hubs)
+
+
+def calm_down(world: World) -> None:
+    """Ends all trouble. Every topic can be read then."""
     world.has_leader = True
     for catalog in world.catalogs:
         catalog.thaw()

@@ -2,8 +2,9 @@
 publishers and sessions, and at the other end the subscriptions, barriers and views of processes that read.
 
 Simulated is what is between: a log in which entries are committed, streams that are slow, in order, and break, a leader that is away for
-a while. Checked at every step: a view is what the catalog was at the view's index, and never goes back; a read whose
-barrier was reached misses nothing that was committed before it began.
+a while, an older copy of the log that is put back. Checked at every step: a view is what the catalog was at the view's index, and goes back
+or is dropped only after the log was put back; a read whose barrier was reached misses nothing that was committed before it began, and shows
+nothing that the log has lost.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from rostra.catalog.snapshot import Loader, Saver
 from rostra.catalog.state import CatalogState
 from rostra.catalog.topic_types import topic_entries
 from rostra.catalog.watched_keys import WatchedKeys
-from rostra.errors import Busy, NoLeader
+from rostra.errors import Busy, NoLeader, Resync
 from rostra.model.catalog import Check, Command, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.model.consistency import Consistency
 from rostra.model.keys import KeyOperation, KeyVerb, Transaction
@@ -30,6 +31,7 @@ from rostra.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKin
 from rostra.v1 import catalog_stream_pb2
 from rostra.views import publisher
 from rostra.views.barriers import Barrier, Barriers
+from rostra.views.history import Place, Relation
 from rostra.views.messages import BarrierAnswer, BarrierRequest, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.views.session import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
 from rostra.views.subscriptions import Pins, Subscriptions, TopicSubscription
@@ -53,7 +55,8 @@ HOLD_S: Final = 7.0
 PATIENCE_S: Final = 0.5
 TICK_S: Final = 0.25
 NO_TIME: Final = 0
-"""Of the log. Only the catalog knows since when a check is in its state, so views could not be compared with it."""
+"""Of the log. Only the catalog knows since when a check is in its state, so views could not be compared with it. Each entry has
+a term of its own instead."""
 
 
 class World:
@@ -63,8 +66,10 @@ class World:
         self.rng = random.Random(seed)
         self.now = 0.0
         self.has_leader = True
-        self.log: list[Command] = []
+        self.log: list[tuple[int, Command]] = []
         self.history: list[Mapping[Topic, Mapping[str, Any]]] = []
+        self.lost_histories: list[list[Mapping[Topic, Mapping[str, Any]]]] = []
+        self._terms = itertools.count(1)
         self.last_change: list[dict[Topic, int]] = []
         self._reference = CatalogState()
         self._events: list[tuple[float, int, Callable[[], None]]] = []
@@ -94,8 +99,9 @@ class World:
 
     def commit(self, command: Command) -> None:
         """One more entry, which every catalog hears of in time."""
-        self.log.append(command)
-        applied = self._reference.apply(self.committed, 1, NO_TIME, command)
+        term = next(self._terms)
+        self.log.append((term, command))
+        applied = self._reference.apply(self.committed, term, NO_TIME, command)
         before = self.last_change[-1]
         keys = WatchedKeys()
         for topic in TOPICS:
@@ -104,6 +110,23 @@ class World:
         self._remember({topic: self.committed if topic in touched else before[topic] for topic in TOPICS})
         for catalog in self.catalogs:
             catalog.go_on()
+
+    def put_back(self, index: int) -> None:
+        """Every server starts again with a log that ends at ``index``."""
+        self.lost_histories.append(self.history)
+        self.log, self.history, self.last_change = self.log[:index], self.history[: index + 1], self.last_change[: index + 1]
+        self._reference = self.state_at(index)
+        for catalog in self.catalogs:
+            catalog.restart(self.state_at(self.rng.randint(max(0, index - 5), index)))
+        for hub in self.hubs:
+            for read in hub.reads:
+                read.expected = min(read.expected, index)
+
+    def state_at(self, index: int) -> CatalogState:
+        state = CatalogState()
+        for number, (term, command) in enumerate(self.log[:index], start=1):
+            state.apply(number, term, NO_TIME, command)
+        return state
 
     def contents(self, state: CatalogState, topic: Topic) -> Mapping[str, Any]:
         return {entry.key: entry.value for entry in topic_entries(state.store, state.topics, topic)}
@@ -166,6 +189,12 @@ class Catalog:
         self.is_frozen = False
         self.go_on()
 
+    def restart(self, state: CatalogState) -> None:
+        for stream in tuple(self.streams):
+            stream.break_off()
+        self.state, self.publications, self._waiting = state, Publications(state), []
+        self.go_on()
+
     def take_snapshot_of(self, other: Catalog) -> None:
         """As a server that was away for too long does."""
         if other.state.applied_index < self.state.applied_index:
@@ -190,7 +219,8 @@ class Catalog:
         last = min(self.world.committed, index + index % 4)
         if not self.is_frozen and index <= last:
             for each in range(index, last + 1):
-                self.publications.publish(each, self.state.apply(each, 1, NO_TIME, self.world.log[each - 1]))
+                term, command = self.world.log[each - 1]
+                self.publications.publish(each, self.state.apply(each, term, NO_TIME, command))
             self.publications.flush()
             self._tell()
         self.go_on()
@@ -213,6 +243,8 @@ class Stream:
         self._sent_at = self._answered_at = 0.0
         self._session = WatchSession(self._wake)
         catalog.streams.append(self)
+        self.relation = catalog.state.relation(hub.subscriptions.history.place)
+        self._place = hub.subscriptions.history.place if self.relation is Relation.AHEAD else catalog.state.place
 
     def send(self, request: Subscribe | Unsubscribe | BarrierRequest) -> None:
         self._sent_at = max(self._sent_at, self.world.now + self.world.some(0.03))
@@ -252,9 +284,15 @@ class Stream:
     def _turn(self) -> None:
         self._is_woken = False
         sends = () if self.is_broken else self._session.turn()
-        for send in sends:
+        events = [_event(send) for send in sends]
+        relation = self.catalog.state.relation(self._place)
+        if relation is Relation.SAME:
+            self._place = self.catalog.state.place
+            events = events and [self._place, *events]
+        elif relation is not Relation.AHEAD:
+            self.break_off()
+        for event in events:
             self._answered_at = max(self._answered_at, self.world.now + self.world.some(0.03))
-            event = _event(send)
             self.world.after(self._answered_at - self.world.now, lambda event=event: None if self.is_broken else self.hub.take(event))
         if sends:
             self._wake()
@@ -286,13 +324,18 @@ class Hub:
         self.reads: list[Read] = []
         self.done = 0
         self._stream: Stream | None = None
-        self._seen: dict[View, int] = {}
+        self._seen: dict[View, tuple[int, int]] = {}
+        self.drops = 0
         self.connect()
         self.tick()
 
     def connect(self) -> None:
         self._stream = Stream(self, self.world.rng.choice(self.world.catalogs))
-        self.subscriptions.open(CLUSTER)
+        self.drops += self._stream.relation is Relation.OTHER
+        try:
+            self.subscriptions.open(CLUSTER, self._stream.relation)
+        except Resync:
+            self.break_off()
         self._send()
 
     def break_off(self) -> None:
@@ -352,6 +395,12 @@ class Hub:
                 self.subscriptions.snapshot(event)
             case Resumed():
                 self.subscriptions.resumed(event)
+            case Place():
+                self.subscriptions.history.reached(event)
+            case BarrierAnswer(error=None) if self.subscriptions.history.is_lost(event.index):
+                self.drops += 1
+                self.subscriptions.forget()
+                self.break_off()
             case BarrierAnswer(error=None):
                 self._reached(self.barriers.reached(event.number, event.index))
             case BarrierAnswer():
@@ -374,7 +423,8 @@ class Hub:
     def _finish(self, read: Read) -> None:
         self.done += 1
         for topic, subscription in zip(read.topics, read.subscriptions, strict=True):
-            self.check(subscription.view)
+            assert subscription.loaded
+            assert _shows(subscription.view, self.world.history), f"a read of {topic} shows what the log does not have"
             assert subscription.view.index >= self.world.last_change[read.expected][topic], (
                 f"a read of {topic} at {subscription.view.index} misses what was committed by {read.expected}"
             )
@@ -382,17 +432,22 @@ class Hub:
 
     def _follow(self, view: View) -> None:
         if view not in self._seen:
-            self._seen[view] = 0
+            self._seen[view] = (0, 0)
             view.listen(lambda: self.check(view))
 
     def check(self, view: View) -> None:
         """It is what the catalog was, and not older than it was."""
-        if not view.cluster_id:
+        if not view.history:
             return
-        assert view.index >= self._seen[view], f"{view.topic} went back"
-        self._seen[view] = view.index
-        held = {entry.key: entry.value for entry in view.entries()}
-        assert held == self.world.history[view.index][view.topic], f"{view.topic} is not what it was at {view.index}"
+        now = (len(self.world.lost_histories), view.index)
+        assert now >= self._seen[view], f"{view.topic} went back"
+        self._seen[view] = now
+        histories = (self.world.history, *self.world.lost_histories)
+        assert any(_shows(view, history) for history in histories), f"{view.topic} is not what it was at {view.index}"
+
+
+def _shows(view: View, history: Sequence[Mapping[Topic, Mapping[str, Any]]]) -> bool:
+    return view.index < len(history) and {entry.key: entry.value for entry in view.entries()} == history[view.index][view.topic]
 
 
 def _event(send: object) -> object:

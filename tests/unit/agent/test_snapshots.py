@@ -10,7 +10,7 @@ import pytest
 
 from rostra.agent.current_catalog import CurrentCatalog
 from rostra.agent.snapshots import CatalogSnapshots
-from rostra.errors import NoServers, NotReady
+from rostra.errors import NoServers
 
 
 class Catalogs:
@@ -45,7 +45,7 @@ async def test_a_request_waits_until_the_views_have_a_catalog() -> None:
         await asked
 
 
-@pytest.mark.parametrize(("found", "error"), [(("here",), NotReady), ((), NoServers)])
-async def test_without_one_it_is_refused_in_the_end(found: tuple[str, ...], error: type[Exception]) -> None:
-    with pytest.raises(error):
-        await CatalogSnapshots(CurrentCatalog(Catalogs(*found), SimpleNamespace(upstream=""), hold_s=0.0)).save()
+async def test_without_one_it_is_refused_in_the_end_with_the_cause_that_the_views_know() -> None:
+    views = SimpleNamespace(upstream="", no_leader_error=NoServers)
+    with pytest.raises(NoServers):
+        await CatalogSnapshots(CurrentCatalog(Catalogs(), views, hold_s=0.0)).save()

@@ -37,6 +37,9 @@ class FakeConsensus(Partial):
         self.is_leader = False
         self.deaf = self.forgetful = self.down = self.silent = False
         self.knows_at_once = False
+        self.ahead = 0
+        """Entries that the leader has committed, and this server does not have."""
+        self.stats: dict[str, str] = {}
         self.proposals: list[pb.Proposal] = []
         self.rounds: list[pb.ReadRound] = []
         self.attachments: list[pb.AttachOpen] = []
@@ -195,7 +198,7 @@ class FakeConsensus(Partial):
 
             def take(request: Any) -> list[pb.ReadIndexResponse]:
                 self.rounds.append(request.round)
-                number, index = request.round.round, self.last_index
+                number, index = request.round.round, self.last_index + self.ahead
 
                 def answer() -> None:
                     answers.put_nowait(pb.ReadIndexResponse(result=pb.ReadRoundResult(round=number, index=index)))
@@ -241,7 +244,7 @@ class FakeConsensus(Partial):
     async def GetStatus(self, request: Any, context: Any) -> pb.ConsensusServiceGetStatusResponse:
         if self.down:
             raise NotReady("down")
-        return pb.ConsensusServiceGetStatusResponse(cluster_id=self.cluster_id)
+        return pb.ConsensusServiceGetStatusResponse(cluster_id=self.cluster_id, stats=self.stats)
 
     async def GetConfiguration(self, request: pb.GetConfigurationRequest, context: Any) -> Any:
         return self._servers().configuration(request)

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from rostra.client import BadAnswer, Client, ClientError, Forbidden, NotReachable, OutcomeUnknown, Refused
+from rostra.errors import NoServers, NotReady, NotServed
 
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent, until
 
@@ -68,6 +69,22 @@ async def test_a_conditional_write_without_an_answer_is_not_repeated(agent: Smal
     with pytest.raises(OutcomeUnknown, match="it may have been done"):
         await client.keys.put("a", b"2", expected=None)
     assert [request.query for request in agent.requests] == [{"cas": "0"}] * 2
+
+
+@pytest.mark.parametrize(
+    "error", [NoServers(["10.0.0.1:8300"]), NotServed("the disk is full"), NotReady("no catalog answers this agent now")]
+)
+async def test_a_conditional_write_that_the_agent_could_not_pass_on_is_repeated(
+    agent: SmallAgent, client: Client, error: Exception
+) -> None:
+    agent.script(answer(str(error).encode(), 500), answer(True))
+    assert await client.keys.put("a", b"2", expected=None)
+
+
+async def test_a_conditional_write_whose_outcome_the_agent_does_not_know_has_an_unknown_outcome(agent: SmallAgent, client: Client) -> None:
+    agent.script(answer(b"the write was sent, but no result arrived in time; it may or may not have been applied", 500))
+    with pytest.raises(OutcomeUnknown):
+        await client.keys.put("a", b"2", expected=None)
 
 
 async def test_the_time_of_a_call_is_limited(agent: SmallAgent, client: Client) -> None:

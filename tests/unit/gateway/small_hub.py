@@ -107,7 +107,7 @@ class SmallHub:
             index = max(index, self.state.topics.of(SERVICES))
         if not entries and topic.kind is TopicKind.NODE:
             index = max(index, self.state.topics.of(NODES))
-        if not view.cluster_id or index > view.index:
+        if not view.history or index > view.index:
             view.load("cluster", index, entries)
             self.changes += 1
         return view

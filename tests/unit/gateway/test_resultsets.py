@@ -198,3 +198,28 @@ def test_an_answer_holds_no_view_that_was_let_go() -> None:
     del view
     assert gone() is None
     assert results.body == b"a@3"
+
+
+def test_after_the_log_was_put_back_a_client_with_an_index_of_the_old_one_gets_a_lower_one() -> None:
+    view = view_at(40, node("a", 3), node("ab", 40))
+    results = results_of(view).refresh((view,))
+    outdated = view.frozen()
+    view.load("put back", 20, [node("a", 3)])
+    assert (results.refresh((view,)).index, results.body) == (20, b"a@3")
+    assert [results.is_due(index) for index in (40, 30, 20, 41)] == [True, True, False, False]
+    assert results.refresh((outdated,)).body == b"a@3", "a slow render of the old log changes nothing"
+
+
+def test_another_answer_at_the_same_index_of_another_log_wakes_the_client() -> None:
+    view = view_at(40, node("ab", 40))
+    results = results_of(view).refresh((view,))
+    view.load("put back", 40, [node("ac", 40)])
+    assert results.refresh((view,)).is_due(40)
+    assert not results.is_due(results.index)
+
+
+def test_an_answer_that_the_new_log_has_too_wakes_nobody() -> None:
+    view = view_at(7, node("a", 3))
+    results = results_of(view).refresh((view,))
+    view.load("put back", 20, [node("a", 3), node("b", 20)])
+    assert not results.refresh((view,)).is_due(7)

@@ -26,8 +26,9 @@ from .small_catalog import SmallCatalog
 class View:
     """What the catalog has of the node."""
 
-    def __init__(self, values: Sequence[Value], loads: int) -> None:
+    def __init__(self, values: Sequence[Value], loads: int, history: str = "first") -> None:
         self.loads = loads
+        self.history = history
         self._values = values
 
     def __len__(self) -> int:
@@ -52,6 +53,7 @@ class Cluster:
         self.written: list[Command] = []
         self.reads = 0
         self.loads = 1
+        self.history = "first"
         self.watched = 0
         self.news = asyncio.Event()
 
@@ -69,7 +71,7 @@ class Cluster:
         self.news.set()
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Any], bool], *, timeout_s: float) -> Any:
-        while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.loads), [None]))):
+        while not changed(reading := SimpleNamespace(views=(View(self.catalog.values(), self.loads, self.history), [None]))):
             self.watched = self.loads
             self.news.clear()
             await self.news.wait()
@@ -170,6 +172,21 @@ async def test_what_a_restored_catalog_lacks_is_told_at_once(bench: Bench) -> No
         if bench.cluster.watched and bench.cluster.catalog is not backup:
             bench.cluster.load(backup)
         return bench.cluster.catalog is backup and names(bench) == ["consul", "web"]
+
+    await bench.until(is_back)
+
+
+async def test_a_log_that_was_put_back_is_told_everything_at_once_even_if_it_lacks_the_node(bench: Bench) -> None:
+    bench.add("web")
+    await bench.until(lambda: bench.push.synced)
+    older = SmallCatalog()
+    bench.cluster.watched = 0
+
+    def is_back() -> bool:
+        if bench.cluster.watched and bench.cluster.catalog is not older:
+            bench.cluster.history = "put back"
+            bench.cluster.load(older)
+        return bench.cluster.catalog is older and names(bench) == ["consul", "web"]
 
     await bench.until(is_back)
 

@@ -169,6 +169,11 @@ class FakeCatalog(CatalogStreamServiceServicer):
         for connection in self._connections:
             connection.queue.put_nowait(Unavailable("broken"))
 
+    def send(self, message: pb.WatchResponse) -> None:
+        for connection in self._connections:
+            if connection.topics:
+                connection.queue.put_nowait(message)
+
     def break_watches(self) -> None:
         """As ``break_streams``, but writes go on where they were."""
         for connection in self._connections:

@@ -215,16 +215,30 @@ async def test_without_a_stream_no_leader_is_known_and_the_last_contact_grows(wo
     assert len((await hub.read([NODES, SERVICES], STALE)).views) == 2
 
 
+async def test_a_server_that_compares_no_places_is_found_to_have_a_shorter_log_without_any_read(world: World) -> None:
+    catalog = await world.add_catalog()
+    kept = world.cluster.register("n1", "web")
+    world.cluster.register("n2", "web")
+    hub = await world.add_hub()
+    view = (await hub.read([WEB], DEFAULT)).views[0]
+    world.cluster.log = [each for each in world.cluster.log if each[0] <= kept]
+    world.cluster.index = catalog.applied = kept
+    catalog.break_streams()
+    await until(lambda: view.index == kept)
+    assert [entry.key for entry in view.entries()] == ["n1\0web"]
+
+
 async def test_a_new_cluster_replaces_the_views_whatever_their_index(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
     view = (await hub.read([WEB], DEFAULT)).views[0]
+    former = view.history
     fresh = FakeCluster(cluster_id="0c6a3b1e-0000-4000-8000-000000000002", index=1, catalogs=[catalog])
     fresh.register("n9", "web")
     catalog.cluster, catalog.applied = fresh, fresh.index
     catalog.break_streams()
-    await until(lambda: view.cluster_id == fresh.cluster_id)
+    await until(lambda: view.history != former)
     assert (await hub.read([WEB], DEFAULT)).views[0] is view
     assert [entry.key for entry in view.entries()] == ["n9\0web"]
     assert view.index == 2

@@ -99,7 +99,7 @@ def test_a_topic_is_live_after_the_last_part_of_its_snapshot(subscriptions: Subs
     assert not web.loaded
     assert subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("b", 10),))) is web
     assert [one.key for one in web.view.entries()] == ["a", "b"]
-    assert (web.view.index, web.view.cluster_id) == (10, CLUSTER)
+    assert (web.view.index, web.view.history) == (10, subscriptions.history.name)
 
 
 def test_on_the_next_stream_a_topic_is_resumed_where_it_was(subscriptions: Subscriptions) -> None:
@@ -132,7 +132,7 @@ def test_another_cluster_is_never_resumed_and_replaces_the_view(subscriptions: S
     subscriptions.open(OTHER_CLUSTER)
     assert Subscribe(subscriptions.nodes.number, NODES) in sent(subscriptions)
     make_live(subscriptions, subscriptions.nodes, 3)
-    assert (subscriptions.nodes.view.cluster_id, subscriptions.nodes.view.index) == (OTHER_CLUSTER, 3)
+    assert (subscriptions.nodes.view.history, subscriptions.nodes.view.index) == (subscriptions.history.name, 3)
 
 
 def test_a_view_does_not_go_back_to_the_snapshot_of_a_catalog_that_lags(subscriptions: Subscriptions) -> None:

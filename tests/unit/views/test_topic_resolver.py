@@ -39,7 +39,7 @@ def test_a_name_that_its_list_does_not_know_is_absent_as_of_the_list_and_not_sub
     subscriptions: Subscriptions, kind: TopicKind, index: int
 ) -> None:
     view, source = TopicResolver(subscriptions).find(Topic(kind, "nobody"), 0.0)
-    assert (len(view), view.index, view.cluster_id) == (0, index, CLUSTER)
+    assert (len(view), view.index, view.history) == (0, index, subscriptions.history.name)
     assert source in (subscriptions.nodes, subscriptions.services)
     assert len(subscriptions) == 2
 

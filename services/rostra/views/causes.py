@@ -1,0 +1,38 @@
+"""Remembers why each catalog could not serve this process, so that the error of a request names the real cause. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from rostra.errors import NoLeader, NotConnected, NotServed, RostraError
+
+
+class Causes:
+    """The last failure of each catalog, by address."""
+
+    def __init__(self) -> None:
+        self._errors: dict[str, RostraError] = {}
+
+    def note(self, address: str, error: RostraError) -> None:
+        """Takes the latest failure of a catalog."""
+        self._errors.pop(address, None)
+        self._errors[address] = error
+
+    def clear(self) -> None:
+        """Forgets all failures, because a request was served."""
+        self._errors.clear()
+
+    def error(self, addresses: Collection[str]) -> NoLeader:
+        """Returns the error for a request that none of these catalogs served. What a catalog said about the leader comes first: without
+        a majority, most servers cannot be reached, and the cause is still that there is no leader."""
+        failures = [(address, error) for address, error in reversed(self._errors.items()) if address in addresses]
+        for _, error in failures:
+            if isinstance(error, NoLeader):
+                return NoLeader(str(error))  # a new object: a raised error collects its traceback
+        return NotServed("no catalog answers this agent: " + ("; ".join(_describe(*each) for each in failures[:3]) or "none was asked yet"))
+
+
+def _describe(address: str, error: RostraError) -> str:
+    """Names no path of a socket, because every client can read the text."""
+    name = address if ":" in address and not address.startswith("unix:") else "the catalog role of this node"
+    return f"{name} cannot be reached: {error.why}" if isinstance(error, NotConnected) else f"{name}: {error}"
