@@ -155,13 +155,19 @@ def test_without_a_leader_or_a_catalog_stale_reads_and_dns_give_the_last_known_a
     eventually(says_so, 5.0, "the answer says that no leader is known")
 
 
-@pytest.mark.parametrize("role", ["consensus", "catalog"])
+CAUSES = {
+    "consensus": "the catalog cannot reach the consensus role of its server",
+    "catalog": "no catalog answers this agent: the catalog role of this node cannot be reached: Connection refused",
+}
+
+
+@pytest.mark.parametrize("role", CAUSES)
 def test_without_a_leader_or_a_catalog_default_reads_and_writes_fail_within_the_hold_time_then_at_once(six: Deployment, role: str) -> None:
     six.running[role].kill()
     first = fails_within(six, "GET", "/v1/catalog/nodes", None, HOLD_S + ERROR_WITHIN_S)
-    assert "No cluster leader" in first.text
+    assert first.text == f"rpc error getting client: {CAUSES[role]}"
     again = fails_within(six, "GET", "/v1/catalog/nodes?consistent", None, ERROR_WITHIN_S)
-    assert "No cluster leader" in again.text
+    assert again.text == first.text
     fails_within(six, "PUT", "/v1/catalog/register", REGISTRATION, HOLD_S + ERROR_WITHIN_S)
 
 

@@ -7,7 +7,8 @@ Data flows one way::
 Doors and the path of a write:
 
 ``servicer``            CatalogService: one call for each read or write
-``stream_servicer``     CatalogStreamService: writes and watches over long-lived streams; with ``stream_results``
+``stream_servicer``     CatalogStreamService: writes and watches over long-lived streams; with ``stream_results``, and ``older_watchers``
+                        for agents that do not notice a log that was put back
 ``keys_servicer``       KeyValueService; ``near_keys`` has single keys for the gateway of the same process
 ``sessions_servicer``   SessionService; ``election`` is one candidate for a lock
 ``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure;
@@ -58,6 +59,7 @@ Snapshots and backups:
 
 ``frames``              records as length-prefixed messages; pure
 ``snapshot``            the whole state as bytes, and back; pure
+``replaced_log``        before each new attachment: whether consensus still has the log that the state was made of
 ``handover``            reports the applied index to consensus, and sends it snapshots
 ``backup``              a backup file from the state, and the parts of a restore from a backup file; pure
 ``snapshot_servicer``   SnapshotService: backup and restore

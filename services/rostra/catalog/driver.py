@@ -19,6 +19,7 @@ from rostra.catalog import metrics
 from rostra.catalog.discarded import Discarded
 from rostra.catalog.handover import Handover
 from rostra.catalog.publications import Publications
+from rostra.catalog.replaced_log import is_log_replaced
 from rostra.catalog.results import CommandOutcome
 from rostra.catalog.snapshot import Loader, empty_state
 from rostra.catalog.state import CatalogState
@@ -114,12 +115,16 @@ class CatalogDriver:
                 last_problem = problem
             if self.attached:
                 last_problem = ""
-            self.attached = False
+            self.attached, self.applied.is_in_doubt = False, True
             metrics.ATTACHED.set(0)
             await asyncio.sleep(backoff.next_delay_s())
             await self._look_for_another_cluster()
 
     async def _attach_once(self, backoff: BackOff) -> None:
+        if await is_log_replaced(self._consensus, self.cluster_id, self.state):
+            log.warning("the log of the server was put back: starting over", extra={"seen_index": self.state.applied_index})
+            self.caught_up = False
+            self._replace(CatalogState(), another_cluster=True)
         state = self.state
         stream = self._consensus.attach(
             cluster_id=self.cluster_id,
@@ -131,6 +136,7 @@ class CatalogDriver:
         async with stream:
             self.cluster_id = stream.cluster_id
             self.attached = True
+            self.applied.advance(state.applied_index)
             metrics.ATTACHED.set(1)
             backoff.reset()
             log.info("attached to consensus", extra={"cluster": self.cluster_id, "applied_index": state.applied_index})

@@ -580,7 +580,7 @@ class Consensus:
 
     def stats(self) -> dict[str, str]:
         """The ``raft`` block of ``rostra info``."""
-        return report.stats_of(self.core, self.applied_index, self._clock())
+        return report.stats_of(self.core, self.applied_index, self._clock()) | ({} if self._full is None else {"disk_full": "true"})
 
     def spawn(self, work: Coroutine[object, object, None], name: str) -> None:
         """Runs ``work`` in a task that ends with ``run``."""

@@ -34,6 +34,8 @@ class RenewableChannel(aio.Channel):
         self._older: set[_Connection] = set()
         self._closing: set[asyncio.Task[None]] = set()
         self._closed = False
+        self.refusal = ""
+        """Why no secure connection could be made, by the last check; empty: no reason is known."""
 
     def renew(self) -> None:
         """Makes later calls use a new connection."""

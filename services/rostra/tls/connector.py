@@ -97,6 +97,8 @@ class SecureConnector:
         if reason and reason != peer.logged_reason:
             log.warning("no secure connection", extra={"to": target, "reason": reason})
         peer.logged_reason = reason
+        for channel in peer.channels:
+            channel.refusal = reason
         if name and name != peer.name:
             peer.name = name
             for channel in tuple(peer.channels):

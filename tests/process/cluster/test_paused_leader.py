@@ -1,0 +1,26 @@
+"""A leader that is paused keeps its connections, and answers nothing."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from .fleet import AGENTS, Fleet
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
+
+BLOCK = 132
+ANSWER_S = 30.0
+
+
+def test_a_session_is_renewed_at_the_new_leader_while_the_old_one_is_paused(tmp_path: Path) -> None:
+    fleet = Fleet(tmp_path, AGENTS, block=BLOCK)
+    client = fleet.add_client("c1")
+    with fleet.running(), ThreadPoolExecutor() as pool:
+        session = client.api.put("/v1/session/create", {"TTL": "60s"}).json()["ID"]
+        leader, others = fleet.leader(), [*fleet.followers(), client]
+        leader.hang()
+        answers = pool.map(lambda node: node.api.put(f"/v1/session/renew/{session}", within_s=ANSWER_S), others)
+        assert [answer.text for answer in answers if not answer.is_success] == []
