@@ -73,19 +73,20 @@ class Faults:
     __slots__ = ("_states",)
 
     def __init__(self) -> None:
-        self._states: dict[Key, dict[str, int]] = {}
+        self._states: dict[Key, dict[int, set[str]]] = {}
+        """The IDs of an owner's checks by state, so that the worst state is found without a look at each check."""
 
     def worst(self, owner: Key) -> int:
         """The worst state of the checks of that service, or of the node itself if the (folded) ID is empty."""
         states = self._states.get(owner)
-        return _PASSING if states is None else max(states.values())
+        return _PASSING if states is None else max(states)
 
     def of_instance(self, key: Key) -> int:
         """The state of an instance: the worst of its own checks and those of its node."""
         on_node, own = self._states.get((key[0], "")), self._states.get(key)
         if on_node is None and own is None:
             return _PASSING
-        return max(max((on_node or own or {}).values()), max((own or on_node or {}).values()))
+        return max(*(on_node or ()), *(own or ()), _PASSING)
 
     def owners(self) -> list[Key]:
         """The services and nodes that have checks which are not passing."""
@@ -102,17 +103,19 @@ class Faults:
         states = self._states.get(owner)
         if states is None:
             if state != _PASSING:
-                self._states[owner] = {check_id: state}
+                self._states[owner] = {state: {check_id}}
             return _PASSING, state
-        was = max(states.values())
+        was = max(states)
+        for old, check_ids in tuple(states.items()):
+            check_ids.discard(check_id)
+            if not check_ids:
+                del states[old]
         if state != _PASSING:
-            states[check_id] = state
-        else:
-            states.pop(check_id, None)
-            if not states:
-                del self._states[owner]
-                return was, _PASSING
-        return was, max(states.values())
+            states.setdefault(state, set()).add(check_id)
+        elif not states:
+            del self._states[owner]
+            return was, _PASSING
+        return was, max(states)
 
 
 def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None:

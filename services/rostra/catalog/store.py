@@ -97,6 +97,8 @@ class Store:
         self._instances: dict[str, SortedList[Key]] = {}
         self._checks_of: dict[Key, SortedList[Key]] = {}
         self._checks_in: dict[HealthStatus, SortedList[Key]] = {status: SortedList() for status in HealthStatus}
+        self._touched_services: dict[str, list[Service]] = {}
+        """The services of the nodes whose own checks have changed in this command. They are touched once, not for each check."""
 
     # --- reading ---
 
@@ -167,6 +169,7 @@ class Store:
         """Stores a node under its folded name. None removes the node; its services must be removed before."""
         old = self.nodes.get(key)
         self._journal.undo_with(partial(self.set_node, key, old))
+        self._touched_services.pop(key, None)
         if old is not None and old.id and self._node_of_id.get(fold(old.id)) == key:
             del self._node_of_id[fold(old.id)]
         if node is not None and node.id:
@@ -196,6 +199,7 @@ class Store:
         """Stores a service on an existing node. None removes the service; its checks must be removed before."""
         old = self.services.get(key)
         self._journal.undo_with(partial(self.set_service, key, old))
+        self._touched_services.pop(key[0], None)
         node = self.nodes.get(key[0])
         assert node is not None, "a service needs its node"
         keeps_name = old is not None and service is not None and (old.name, old.id) == (service.name, service.id)
@@ -236,6 +240,7 @@ class Store:
         """Keeps all changes since the last commit, and returns what they touched. ``effects`` and ``KeyStore.commit`` return more, if they
         are called before."""
         self.keys.forget_changes()
+        self._touched_services.clear()
         if self.effects:
             self.effects = []
         return self._journal.commit()
@@ -244,6 +249,7 @@ class Store:
         """Undoes all changes since the last commit."""
         self._journal.rollback()
         self.effects = []
+        self._touched_services.clear()
         self.keys.forget_changes()
         self.sessions.take_lost()
 
@@ -260,10 +266,14 @@ class Store:
                 self._touch(Topic(TopicKind.NODE, owner[0]), node_check_key(check.check_id))
                 self._touch(ANY_CHECKS, entry)
                 self._touch(_STATE_TOPICS[check.status], entry)
-        service = self.services.get(owner)
-        services = self.services_on(owner[0]) if not owner[1] else [service] if service is not None else []
-        for each in services:
-            self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
+        services = None if owner[1] else self._touched_services.get(owner[0])
+        if services is None:
+            if owner[1]:
+                services = [service] if (service := self.services.get(owner)) is not None else []
+            else:
+                services = self._touched_services[owner[0]] = self.services_on(owner[0])
+            for each in services:
+                self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
         if (old is not None and old.status is not CHECK_PASSING) or (new is not None and new.status is not CHECK_PASSING):
             note_check(self.effects, self.faults, node, owner, old, new, services)
 
