@@ -127,7 +127,7 @@ def test_the_log_says_that_no_more_files_can_be_opened(tmp_path: Path) -> None:
         for _ in range(100):
             connection = connections.enter_context(socket.socket())
             connection.settimeout(5.0)
-            connection.connect((agent.address, agent.ports.http))
-        agent.only.wait_for_line(r"limit of open files is reached.*limit=100")
+            connection.connect((agent.address, agent.ports.server))  # peers may use what clients may not
+        agent.only.wait_for_line(r": the limit of open files is reached.*limit=100")
         connections.close()
         agent.wait_until_ready()

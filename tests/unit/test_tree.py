@@ -19,6 +19,7 @@ SHARED = {
     "rostra.v1", "rostra.model", "rostra.filters", "rostra.backup", "rostra.role_clients", "rostra.views", "rostra.errors", "rostra.rpc",
     "rostra.telemetry", "rostra.version", "rostra.durable", "rostra.locks", "rostra.process_limits", "rostra.client_tls",
     "rostra.text_files", "rostra.listening", "rostra.config.durations", "rostra.config.document", "rostra.access", "rostra.base64_text",
+    "rostra.accepting",
 }  # fmt: skip
 """What a role may lean on: contracts, values, clients, views, and the plumbing. Not the agent, nor its configuration but for the
 spelling of durations and the parser of HCL: a role is given settings of its own."""

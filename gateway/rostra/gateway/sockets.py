@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import os
 import socket
 import ssl
+from functools import partial
 from typing import Final
 
+from rostra.accepting import Listener
 from rostra.errors import AddressTaken
 from rostra.gateway.door import Door
 from rostra.gateway.protocol import HttpProtocol
@@ -19,7 +20,11 @@ from rostra.model.addresses import host_port
 
 log = logging.getLogger("rostra.gateway")
 
-BACKLOG: Final = 2048
+_FULL: Final = b"Too many connections: this agent keeps its remaining open files for the log and for peers"
+REFUSAL: Final = (
+    b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\n"
+    b"Content-Length: %d\r\nConnection: close\r\n\r\n%b" % (len(_FULL), _FULL)
+)
 
 
 class Sockets:
@@ -33,7 +38,7 @@ class Sockets:
         self._door = door
         self._settings = settings
         self._tls = tls
-        self._servers: list[asyncio.Server] = []
+        self._servers: list[Listener] = []
         self._paths: list[str] = []
 
     async def start(self) -> None:
@@ -43,40 +48,33 @@ class Sockets:
         try:
             for address in settings.http_addresses:
                 if address.startswith(UNIX) or settings.http_port >= 0:
-                    await self._bind_http(address)
+                    self._bind_http(address)
             for address in settings.https_addresses if self._tls is not None and settings.https_port >= 0 else ():
-                self.secure_addresses.append(await self._bind("HTTPS", address, settings.https_port, self._tls))
+                self.secure_addresses.append(self._bind("HTTPS", address, settings.https_port, self._tls))
         except BaseException:
             await self.stop()
             raise
 
-    async def _bind_http(self, address: str) -> None:
+    def _bind_http(self, address: str) -> None:
         try:
-            self.addresses.append(await self._bind("HTTP", address, self._settings.http_port))
+            self.addresses.append(self._bind("HTTP", address, self._settings.http_port))
         except AddressTaken as error:
             if address.startswith(UNIX) or not self._settings.is_http_port_optional:
                 raise
             log.warning("%s; it stays closed, since no setting asks for it", error)
 
-    async def _bind(self, kind: str, address: str, port: int, tls: ssl.SSLContext | None = None) -> str:
+    def _bind(self, kind: str, address: str, port: int, tls: ssl.SSLContext | None = None) -> str:
         """Listens at an IP address or ``unix://PATH``. Returns the address with its actual port."""
-        loop, limit_s = asyncio.get_running_loop(), self._door.limits.tls_handshake_timeout_s if tls is not None else None
-
-        def connect() -> HttpProtocol:
-            return HttpProtocol(self._door)
-
         if address.startswith(UNIX):
             path = address.removeprefix(UNIX)
             listener = bind_path(f"{kind} socket", path, self._settings.unix_sockets)
             self._paths.append(path)
-            server = await loop.create_unix_server(connect, sock=listener, backlog=BACKLOG, ssl=tls, ssl_handshake_timeout=limit_s)
-            self._servers.append(server)
-            return address
-        listener = bind_port(f"{kind} port", address, port, socket.SOCK_STREAM)
-        server = await loop.create_server(connect, sock=listener, backlog=BACKLOG, ssl=tls, ssl_handshake_timeout=limit_s)
-        self._servers.append(server)
-        host, bound = server.sockets[0].getsockname()[:2]
-        return host_port(host, bound)
+        else:
+            listener = bind_port(f"{kind} port", address, port, socket.SOCK_STREAM)
+            address = host_port(*listener.getsockname()[:2])
+        connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
+        self._servers.append(Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s))
+        return address
 
     async def stop(self) -> None:
         """Accepts no more connections, and closes the open ones after their answers."""

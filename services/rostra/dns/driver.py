@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import logging
 import os
@@ -10,6 +9,7 @@ import socket
 import ssl
 from typing import Final
 
+from rostra.accepting import Listener
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
@@ -18,7 +18,6 @@ from rostra.listening import UNIX, bind_path, bind_port
 
 log = logging.getLogger("rostra.dns")
 
-_BACKLOG: Final = 512
 _HANDSHAKE_TIMEOUT_S: Final = 5.0
 _ANY_PORT_TRIES: Final = 16
 
@@ -33,7 +32,7 @@ class Driver:
         settings = responder.settings
         self._connections = Connections(settings.max_connections, settings.max_connections_per_client)
         self._datagram_doors: list[DatagramDoor] = []
-        self._servers: list[asyncio.Server] = []
+        self._servers: list[Listener] = []
         self._paths: list[str] = []
 
     async def start(self) -> None:
@@ -42,9 +41,9 @@ class Driver:
         try:
             for address in self._responder.settings.addresses:
                 if address.startswith(UNIX):
-                    await self._listen_on_path(address.removeprefix(UNIX))
+                    self._listen_on_path(address.removeprefix(UNIX))
                 else:
-                    await self._listen(address)
+                    self._listen(address)
         except BaseException:
             await self.stop()
             raise
@@ -62,7 +61,7 @@ class Driver:
                 os.unlink(path)
         self._datagram_doors, self._servers, self._paths = [], [], []
 
-    async def _listen(self, address: str) -> None:
+    def _listen(self, address: str) -> None:
         settings = self._responder.settings
         try:
             udp, tcp = bind_both(address, settings.port, reuse_port=settings.reuse_port)
@@ -73,29 +72,21 @@ class Driver:
             return
         self._datagram_doors.append(DatagramDoor(self._responder, udp))
         self.endpoints += ((address, udp.getsockname()[1]),)
-        await self._serve(tcp)
+        self._serve(tcp)
         if settings.tls is not None:
             secure = bind_port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.reuse_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
-            await self._serve(secure, settings.tls)
+            self._serve(secure, settings.tls)
 
-    async def _listen_on_path(self, path: str) -> None:
+    def _listen_on_path(self, path: str) -> None:
         """Listens on a unix stream socket. Its messages have the same format as over TCP."""
         listener = bind_path("DNS socket", path, self._responder.settings.unix_sockets)
         self._paths.append(path)
-        self._servers.append(await asyncio.get_running_loop().create_unix_server(self._connect, sock=listener, backlog=_BACKLOG))
+        self._serve(listener)
         log.info("DNS listening", extra={"address": f"{UNIX}{path}"})
 
-    async def _serve(self, listener: socket.socket, tls: ssl.SSLContext | None = None) -> None:
-        handshake_timeout_s = _HANDSHAKE_TIMEOUT_S if tls is not None else None
-        try:
-            server = await asyncio.get_running_loop().create_server(
-                self._connect, sock=listener, backlog=_BACKLOG, ssl=tls, ssl_handshake_timeout=handshake_timeout_s
-            )
-        except BaseException:
-            listener.close()
-            raise
-        self._servers.append(server)
+    def _serve(self, listener: socket.socket, tls: ssl.SSLContext | None = None) -> None:
+        self._servers.append(Listener("dns", listener, self._connect, tls=tls, handshake_timeout_s=_HANDSHAKE_TIMEOUT_S))
 
     def _connect(self) -> Connection:
         return Connection(self._responder, self._connections)

@@ -66,10 +66,11 @@ class Door:
         ownership: Ownership = OF_OWNER,
         is_optional: bool = False,
         default_token: Callable[[], str] | None = None,
+        max_connections: int = 0,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
         ``is_optional``, a TCP address that another process uses only causes a warning. Calls without a token act for ``default_token``;
-        None: for the anonymous one."""
+        None: for the anonymous one. Connections beyond ``max_connections``, if that is not 0, are closed at once."""
         self.name = name
         self._ownership = ownership
         self._is_optional = is_optional
@@ -79,11 +80,15 @@ class Door:
         self._handlers = handlers
         self._interceptors = [_DefaultToken(default_token)] if default_token is not None else None
         self._readiness = readiness
+        self._max_connections = max_connections
         self._server: aio.Server | None = None
 
     async def start(self) -> None:
         """Opens the listeners. Raises a ``RostraError`` that names the door and the address if an address is in use."""
-        self._server = aio.server(interceptors=self._interceptors, options=_OPTIONS, maximum_concurrent_rpcs=10_000)
+        options: list[tuple[str, int]] = [*_OPTIONS]
+        if self._max_connections and self.addresses:  # gRPC counts for each address
+            options.append(("grpc.max_allowed_incoming_connections", max(1, self._max_connections // len(self.addresses))))
+        self._server = aio.server(interceptors=self._interceptors, options=options, maximum_concurrent_rpcs=10_000)
         handlers = Handlers()
         handlers.merge(self._handlers)
         handlers.add(health_pb2_grpc.add_HealthServicer_to_server, _Health(self._readiness))
