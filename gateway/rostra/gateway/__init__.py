@@ -17,6 +17,7 @@ From the socket to the endpoint:
 ``door``                state that all connections share
 ``protocol``            one connection: parser, memo, order of answers, limits
 ``heads``               checks of a request head; ``body_limits`` are those of its body
+``rated_paths``         which requests count for the rate limits
 ``cycles``              one request and its answer, by way 1, 2 or 4
 ``handling``            one request and its answer, by way 3
 ``commands``            endpoints whose work is one command, and their way to the catalog of this process without a task

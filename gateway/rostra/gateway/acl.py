@@ -35,7 +35,7 @@ from rostra.model.access import AccessKind, AccessRecord
 from rostra.model.consistency import Contact
 from rostra.role_clients.catalog import ReadOptions, Result
 from rostra.rpc.caller import TOKEN
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 
 T = TypeVar("T")
 Handler: TypeAlias = Callable[[Request], Awaitable[Answer]]
@@ -125,7 +125,8 @@ class AclEndpoints:
                 service=request.parameters.get("servicename"),
             )
             result = await self._wait(found, options)
-            body = join_list([encode_json(acl_record(record, listed=True)) async for record in in_slices(result.value)])
+            records = in_slices(result.value, await begin_request())
+            body = join_list([encode_json(acl_record(record, listed=True)) async for record in records])
             return self._with_contact(render_encoded(request, body, self._settings), result)
 
         return answer

@@ -11,6 +11,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from rostra.errors import Busy, RostraError
+from rostra.rpc.rates import TRY_LATER
 from rostra.rpc.status import http_status
 
 Header: TypeAlias = tuple[bytes, bytes]
@@ -82,7 +83,8 @@ def error_answer(error: RostraError) -> Answer:
         case HttpError():
             return text_answer(error.status, str(error), error.headers)
         case Busy():
-            return text_answer(http_status(error), str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
+            status = 503 if str(error) == TRY_LATER else http_status(error)
+            return text_answer(status, str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
         case _:
             return text_answer(http_status(error), str(error))
 

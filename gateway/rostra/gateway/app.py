@@ -30,6 +30,7 @@ from rostra.gateway.request import Parameters, Request, clean_path, decode_path
 from rostra.gateway.routes import Route, Table, allow
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.unserved import unserved_answer
+from rostra.rpc.time_slices import begin_request
 from rostra.views.callers import EVERYBODY
 
 log = logging.getLogger("rostra.gateway.http")
@@ -115,6 +116,8 @@ class Application:
 
     async def _admitted(self, route: Route, request: Request) -> Answer | StreamedAnswer:
         admitted = await self._guard.admit(route, request)
+        if route.is_long(request.body):
+            await begin_request()
         callers = self._guard.callers_for(route, admitted) if route.method == "GET" and admitted.rights is not EVERYBODY else None
         if callers is not None:
             return await callers.while_current(

@@ -1,7 +1,8 @@
 """Decodes the JSON bodies of writes.
 
 Field names match in any case, with or without underscores. A null field counts as absent; a null in a list or map is an empty value. An
-unknown field is refused by name. Unlike in Consul, nothing may follow the JSON value.
+unknown field is refused by name. Unlike in Consul, nothing may follow the JSON value. Lists and objects are counted before they are
+converted (``rostra.model.list_limits``).
 """
 
 from __future__ import annotations
@@ -14,7 +15,9 @@ from typing import Any, ClassVar, Final, TypeVar
 
 import msgspec
 
+from rostra.errors import BadRequest
 from rostra.gateway.answer import HttpError
+from rostra.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, Count
 
 
 class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
@@ -28,12 +31,16 @@ class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
     """Fields of other Consul versions, each with the text of its refusal. They are accepted if empty or ``default``."""
     null_is_empty: ClassVar[Set[str]] = frozenset()
     """Proper names of fields for which null is an empty value, unlike an absent field."""
+    max_items: ClassVar[Mapping[str, int]] = {}
+    """Lists with a lower limit than the usual one, if this object is the whole body."""
 
 
 T = TypeVar("T")
 
 _CONTAINERS: Final = (dict, list)
 _HINT: Final = "Request decode failed: "
+_NAME_LENGTH: Final = 64
+"""Characters of a field's name that an error repeats."""
 
 
 class _BadBodyError(Exception):
@@ -42,15 +49,40 @@ class _BadBodyError(Exception):
 
 def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
     """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them. Raises 400 that names the wrong field. A kind with
-    ``forbid_unknown_fields`` refuses other fields. ``hint`` begins the error text and differs between endpoints."""
-    if (usual := _decode_usual(body, kind)) is not None:
-        return usual
+    ``forbid_unknown_fields`` refuses other fields. ``hint`` begins the error text and differs between endpoints. Raises 413
+    that names a list with too many items."""
     try:
+        if len(body) > LOWEST_LIMIT and sum(map(body.count, b",[{")) > LOWEST_LIMIT:  # each item follows one of these
+            _count_items(body, getattr(kind, "max_items", {}))
+        if (usual := _decode_usual(body, kind)) is not None:
+            return usual
         return _decoded(body, kind)
     except _BadBodyError as error:
         raise HttpError(400, f"{hint}{error}") from None
     except RecursionError:
         raise HttpError(400, f"{hint}nested too deeply") from None
+
+
+def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
+    """Raises 413 if the body has too many items. Counts also in fields that are ignored, because the conversion looks into some of them."""
+    count = Count()
+
+    def visit(value: dict[str, Any] | list[Any], path: str, limit: int) -> None:
+        count.add(path or "the body", len(value), limit)
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if item and type(item) in _CONTAINERS:
+                if isinstance(key, int):
+                    visit(item, f"{path}[{key}]", MAX_ITEMS)
+                elif path:
+                    visit(item, f"{path}.{key[:_NAME_LENGTH]}", MAX_ITEMS)
+                else:
+                    visit(item, key[:_NAME_LENGTH], max_items.get(_plain(key), MAX_ITEMS))
+
+    try:
+        if type(whole := _parsed(body)) in _CONTAINERS:
+            visit(whole, "", MAX_ITEMS)
+    except BadRequest as error:
+        raise HttpError(413, str(error)) from None
 
 
 _UNUSUAL: Final = (b"null", b"Definition", b"\\")
@@ -74,7 +106,7 @@ def _decode_usual(body: bytes, kind: type[T]) -> T | None:
     return usual
 
 
-def _decoded(body: bytes, kind: type[T]) -> T:
+def _parsed(body: bytes) -> Any:
     if not body.strip():
         raise _BadBodyError("EOF")
     try:
@@ -85,6 +117,11 @@ def _decoded(body: bytes, kind: type[T]) -> T:
         raise _BadBodyError(text) from None
     except UnicodeDecodeError:
         raise _BadBodyError("not UTF-8") from None
+    return raw
+
+
+def _decoded(body: bytes, kind: type[T]) -> T:
+    raw = _parsed(body)
     if raw is None:
         raw = _zero(kind)
     try:

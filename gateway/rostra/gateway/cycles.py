@@ -29,7 +29,7 @@ from rostra.gateway.answer import (
 )
 from rostra.gateway.compression import LARGE_BYTES
 from rostra.gateway.read import Read
-from rostra.gateway.slices import can_park, is_quick
+from rostra.gateway.slices import can_park, has_turn, is_quick
 from rostra.model.consistency import Consistency
 from rostra.views.callers import EVERYBODY, Rights
 
@@ -102,7 +102,7 @@ class ApplicationCycle(RequestResponseCycle):
             (status, headers), self._start, self.is_stream = self._start, None, more
             self._framing = self._framing_of(body)
             self._head = encode_head(status, headers, self._protocol.door.date.now(), self._framing, self.connection)
-            parts.append(self._head)
+            parts.append(self._head[self._protocol.sent_ahead :])
         if self._framing is CHUNKED:
             parts.append(b"%x\r\n%b\r\n" % (len(body), body) if body else b"")
             parts.append(b"" if more else b"0\r\n\r\n")
@@ -195,7 +195,7 @@ class ReadyCycle:
         if self.disconnected:
             return
         self.response_complete = True
-        self._protocol.transport.write(encoded)
+        self._protocol.transport.write(encoded[self._protocol.sent_ahead :])
         if large_body:
             self._protocol.transport.write(large_body)
         self._protocol.on_answered(encoded)
@@ -285,7 +285,8 @@ class ReadCycle(ReadyCycle):
         except RostraError as error:  # too many topics are subscribed
             self.send_answer(reads.failed_answer(error))
             return
-        if reading is None or not is_quick(read, reading.views) or (self._may_block and not can_park(read, reading.views)):
+        can_go_on = can_park if self._may_block else has_turn  # a blocking query waits for no turn: it would stay a task, and not be parked
+        if reading is None or not is_quick(read, reading.views) or not can_go_on(read, reading.views):
             self._answer_in_task()
         elif self._may_block and not read.results.refresh(reading.views).is_due(read.options.index):
             self._park()

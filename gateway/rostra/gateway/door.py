@@ -11,6 +11,7 @@ from contextvars import Context
 from typing import Any, Final, Literal, Protocol
 
 from uvicorn.config import Config
+from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.server import ServerState
 
 from rostra.gateway import metrics
@@ -31,6 +32,7 @@ from rostra.gateway.routes import Table
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.gateway.upstreams import KeyApi
 from rostra.model.consistency import Consistency
+from rostra.rpc.rates import Rates
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Rights
 from rostra.views.reader import BatchWriter
@@ -49,9 +51,12 @@ class Connection(Protocol):
 
     door: Door
     transport: asyncio.Transport
+    flow: FlowControl
     client: tuple[str, int] | None
     peer: str
     scheme: Literal["http", "https"] | None
+    sent_ahead: int
+    """Bytes of the current answer that were sent before it was known."""
 
     def on_answered(self, head: bytes) -> None: ...
 
@@ -64,15 +69,22 @@ class Door:
     """All connections and their shared state. ``stop`` lets answers in progress finish within ``STOP_S``."""
 
     def __init__(
-        self, table: Table, reads: Reads, keys: KeyApi, writer: BatchWriter, settings: GatewaySettings, guard: Guard | None = None
+        self,
+        table: Table,
+        reads: Reads,
+        keys: KeyApi,
+        writer: BatchWriter,
+        settings: GatewaySettings,
+        guard: Guard | None = None,
+        rates: Rates | None = None,
     ) -> None:
         self.guard = guard or Guard(settings.node_name)
+        self.rates = rates or Rates()
         self.table = table
         self.reads = reads
         self.change_limits(settings.limits)
         self.rules = Rules(settings)
         self.date = Date()
-        self.memo: dict[bytes, Known] = {}
         self.prepared: dict[tuple[bytes, bytes, tuple[str, ...]], Read | KeyGet] = {}
         self.state = ServerState()
         self.batches = {each: Batch(reads.reader, self.cached_response, each) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
@@ -113,8 +125,9 @@ class Door:
         return len(self._connections)
 
     def change_limits(self, limits: Limits) -> None:
-        """Applies limits, also to open connections."""
+        """Applies limits, also to open connections. Empties the memos, because their requests pass no check."""
         self.limits = limits
+        self.memo: dict[bytes, Known] = {}
         self.known_writes = KnownWrites(min(limits.body_bytes, limits.value_bytes, limits.transaction_bytes))
 
     def body_limit(self, method: bytes, path: str) -> BodyLimit | None:
@@ -147,16 +160,16 @@ class Door:
 
     def remember(self, head: bytes, read: Known) -> None:
         """Adds a complete request head to the memo. Does nothing while the door closes, because answers from the memo keep the
-        connection."""
-        if self.is_closing:
+        connection, and while there are rate limits, because only parsed requests are counted."""
+        if self.is_closing or self.rates.is_on:
             return
         if len(self.memo) >= MEMO_HEADS:
             self.memo.clear()
         self.memo[head] = read
 
     def remember_write(self, data: bytes, headers: Mapping[str, str]) -> None:
-        """Adds the headers of a whole write to their memo, under the same condition."""
-        if not self.is_closing:
+        """Adds the headers of a whole write to their memo, under the same conditions."""
+        if not self.is_closing and not self.rates.is_on:
             self.known_writes.remember(data, headers)
 
     def keep(self, url: bytes, accepted: bytes, rights: Rights, read: Read | KeyGet) -> None:

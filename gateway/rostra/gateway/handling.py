@@ -10,16 +10,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
 from typing import TYPE_CHECKING
 
 from rostra.errors import RostraError
-from rostra.gateway.answer import Answer, StreamedAnswer, encode, error_answer
+from rostra.gateway.answer import CHUNKED, CLOSES, KEEPS, UNTIL_CLOSED, Answer, StreamedAnswer, encode, encode_head, error_answer
 from rostra.gateway.app import is_redirected
 from rostra.gateway.compression import MIN_BYTES, accepts_gzip, compressed
 from rostra.gateway.request import NO_PARAMETERS, Parameters, Request
 from rostra.model.catalog import Command
 from rostra.rpc.first_step import run_first_step
+from rostra.rpc.time_slices import begin_request, may_begin_request
 from rostra.views.reader import Outcome
 
 if TYPE_CHECKING:
@@ -33,9 +35,9 @@ class WriteCycle:
     """One write and its answer. ``task`` runs the rest of a handler that has to wait."""
 
     __slots__ = ("_end", "_headers", "_is_started", "_path", "_protocol", "_query", "_raw_path", "_request", "_route", "_tail",
-                 "awaits_continue", "body", "connection", "disconnected", "is_whole", "response_complete", "task")  # fmt: skip
+                 "awaits_continue", "body", "connection", "disconnected", "is_stream", "is_whole", "response_complete", "task")  # fmt: skip
 
-    is_stream = is_parked = False
+    is_parked = False
 
     def __init__(
         self,
@@ -60,6 +62,7 @@ class WriteCycle:
         self.awaits_continue = False
         self.body = b""
         self.is_whole = False
+        self.is_stream = False
         self.disconnected = False
         self.response_complete = False
         self.task: asyncio.Task[None] | None = None
@@ -69,8 +72,7 @@ class WriteCycle:
 
     @property
     def response_started(self) -> bool:
-        """The same as ``response_complete``, because the answer is sent in one piece."""
-        return self.response_complete
+        return self.response_complete or self.is_stream
 
     @property
     def client(self) -> str:
@@ -93,7 +95,7 @@ class WriteCycle:
         try:
             parameters = Parameters(self._query.decode("latin-1")) if self._query else NO_PARAMETERS
             self._request = Request(route.method, self._path, self._tail, parameters, self._headers, self.body, client, self._raw_path)
-            if route.command is not None and not door.guard.is_on:
+            if route.command is not None and not door.guard.is_on and (not route.is_long(self.body) or may_begin_request()):
                 command = route.command.prepare(self._request)
         except Exception as error:
             self._answer(self._failure(error))
@@ -132,11 +134,39 @@ class WriteCycle:
         assert route.handle is not None
         answer: Answer | StreamedAnswer
         try:
-            answer = await route.handle(await self._protocol.door.guard.admit(route, request))
+            admitted = await self._protocol.door.guard.admit(route, request)
+            if route.is_long(request.body):
+                await begin_request()
+            answer = await route.handle(admitted)
         except Exception as error:
             answer = self._failure(error)
-        assert not isinstance(answer, StreamedAnswer), "a write has an answer of a known length"
-        self._answer(answer)
+        if isinstance(answer, StreamedAnswer):
+            await self._stream(answer)
+        else:
+            self._answer(answer)
+
+    async def _stream(self, answer: StreamedAnswer) -> None:
+        """Sends the long answer of a transaction that only reads, as fast as the client takes it."""
+        protocol, door = self._protocol, self._protocol.door
+        assert isinstance(answer.chunks, AsyncGenerator)
+        is_chunked = self.connection is KEEPS  # else the client may speak HTTP/1.0
+        self.connection = KEEPS if is_chunked else CLOSES
+        framing = CHUNKED if is_chunked else UNTIL_CLOSED
+        start = head = encode_head(200, (*answer.headers, *door.rules.headers), door.date.now(), framing, self.connection)
+        self.is_stream = True
+        try:
+            async with aclosing(answer.chunks) as chunks:
+                async for chunk in chunks:
+                    if self.disconnected or protocol.transport.is_closing():
+                        return
+                    protocol.transport.write(b"%b%x\r\n%b\r\n" % (start, len(chunk), chunk) if is_chunked else start + chunk)
+                    start = b""
+                    await protocol.flow.drain()
+        except Exception as error:
+            self._failure(error)
+            protocol.transport.abort()  # the answer is incomplete and must not look complete
+            return
+        self._finish(b"0\r\n\r\n" if is_chunked else b"", head)
 
     def _failure(self, error: Exception) -> Answer:
         """A ``RostraError`` becomes its answer; any other exception is logged and becomes 500."""
@@ -156,13 +186,16 @@ class WriteCycle:
         self._send(await compressed(answer))
 
     def _send(self, answer: Answer) -> None:
-        if self.disconnected:
-            return
         door = self._protocol.door
         encoded = encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), door.date.now(), self.connection)
-        self._protocol.transport.write(encoded)
+        self._finish(encoded, encoded)
+
+    def _finish(self, last: bytes, head: bytes) -> None:
+        if self.disconnected:
+            return
+        self._protocol.transport.write(last)
         self.response_complete = True
-        self._protocol.on_answered(encoded)
+        self._protocol.on_answered(head)
         self._tell_end()
 
     def _tell_end(self) -> None:

@@ -6,7 +6,6 @@ short list is a usual answer with its length.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from typing import Final
 
@@ -19,9 +18,11 @@ from rostra.gateway.request import Parameters, Request, parse_index
 from rostra.gateway.upstreams import KeyApi
 from rostra.model.consistency import Consistency
 from rostra.model.keys import KeyValue
+from rostra.rpc.time_slices import TimeSlice, begin_request
 
 PIECE_BYTES: Final = 64 * 1024
-"""Bytes that are encoded and sent without a break: about a millisecond."""
+PIECE_ITEMS: Final = 1024
+"""A piece, which is sent in one call, ends at the first of both limits."""
 MAX_PAGE: Final = 2**32 - 1
 
 
@@ -30,6 +31,7 @@ async def list_keys(keys: KeyApi, request: Request, consistency: Consistency, da
     parameters."""
     parameters, prefix = request.parameters, key_of(request)
     names_only = "keys" in parameters
+    time_slice = await begin_request()  # before the catalog begins, so that it does not run ahead of the encoding
     found = await keys.list(
         prefix,
         consistency,
@@ -40,7 +42,7 @@ async def list_keys(keys: KeyApi, request: Request, consistency: Consistency, da
         limit=_limit(parameters),
     )
     headers = contact_headers(max(1, found.index), found.contact)
-    pieces = _pieces(found.parts, names_only=names_only)
+    pieces = _pieces(found.parts, time_slice, names_only=names_only)
     nothing: list[bytes] = []
     first, second = await anext(pieces, nothing), await anext(pieces, nothing)
     if second:
@@ -57,19 +59,23 @@ def _limit(parameters: Parameters) -> int:
     return limit
 
 
-async def _pieces(parts: AsyncGenerator[Sequence[KeyValue], None], *, names_only: bool) -> AsyncGenerator[list[bytes], None]:
-    """The encoded items in pieces of ``PIECE_BYTES`` or little more. The loop runs after each."""
+async def _pieces(
+    parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
+) -> AsyncGenerator[list[bytes], None]:
+    """The encoded items in pieces."""
     piece: list[bytes] = []
-    size = 0
+    size, is_first = 0, True
     try:
         async for part in parts:
+            if not is_first and time_slice.is_over():
+                await time_slice.next()
+            is_first = False
             for record in part:
                 item = key_name(record.key) if names_only else key_json(record)
                 piece.append(item)
                 size += len(item)
-                if size >= PIECE_BYTES:
+                if size >= PIECE_BYTES or len(piece) >= PIECE_ITEMS:
                     yield piece
-                    await asyncio.sleep(0)
                     piece, size = [], 0
         if piece:
             yield piece

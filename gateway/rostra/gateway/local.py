@@ -30,7 +30,7 @@ from rostra.gateway.request import Request, prefers_text, read_options, required
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.upstreams import AgentApi
 from rostra.model.catalog import Check, HealthStatus, Service
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 """Aggregated status to HTTP status, from best to worst."""
@@ -70,7 +70,7 @@ class LocalEndpoints:
 
     async def _by_id(self, request: Request, records: Iterable[tuple[str, msgspec.Struct]]) -> Answer:
         """A JSON object of records by ID. It is made in slices, because an agent may have thousands."""
-        encoded = [encode_json(name) + b":" + encode_json(record) async for name, record in in_slices(records)]
+        encoded = [encode_json(name) + b":" + encode_json(record) async for name, record in in_slices(records, await begin_request())]
         return render_encoded(request, b"{" + b",".join(encoded) + b"}", self._settings)
 
     async def service(self, request: Request) -> Answer:

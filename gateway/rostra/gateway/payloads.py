@@ -14,6 +14,7 @@ from msgspec import Meta, field
 
 from rostra.gateway.bodies import Body
 from rostra.gateway.check_fields import with_all_kinds
+from rostra.model.list_limits import MAX_LOCAL_CHECKS
 
 Port = Annotated[int, Meta(ge=0, le=65535)]
 Count = Annotated[int, Meta(ge=0, le=2**31)]
@@ -189,6 +190,7 @@ class AgentServiceBody(Body):
     aliases: ClassVar = {"service": "name", "serviceweights": "weights"}
     unserved: ClassVar = CatalogServiceBody.unserved
     ignored: ClassVar = CatalogServiceBody.ignored
+    max_items: ClassVar = {"checks": MAX_LOCAL_CHECKS}
 
     kind: str = ""
     id: str = field(name="ID", default="")

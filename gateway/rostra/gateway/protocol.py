@@ -37,6 +37,7 @@ from rostra.gateway.handling import WriteCycle, prepare_write
 from rostra.gateway.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head, has_body, split_target
 from rostra.gateway.key_gets import KeyCycle, KeyGet, Known, check_key
 from rostra.gateway.known_writes import METHODS, KnownWrite
+from rostra.gateway.rated_paths import operation_of
 from rostra.gateway.read import Read
 from rostra.gateway.request import Parameters, Request, decode_path
 from rostra.gateway.request_log import StartedRequest, started
@@ -68,6 +69,9 @@ ORIGIN: Final = b"origin"
 NO_BODY: Final = BodyLimit(0)
 HALF_OPEN_S: Final = 10.0
 """How long a client that has closed its sending side is still answered."""
+BEGINNING: Final = b"HTTP/1.1 "
+PROBE_S: Final = 0.005
+"""Time between the first two bytes of a probe. It doubles with each further one."""
 NO_QUEUE: Final[deque[Any]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""
 NOTHING: Final[dict[Any, Any]] = {}
@@ -124,6 +128,7 @@ class HttpProtocol(HttpToolsProtocol):
         "peer",
         "quiet_since",
         "refused",
+        "sent_ahead",
     )
 
     def __init__(self, door: Door) -> None:
@@ -133,6 +138,7 @@ class HttpProtocol(HttpToolsProtocol):
         self.pipeline = NO_QUEUE  # uvicorn's queue is not used: ``_queue`` keeps the order
         self.peer = ""
         self.refused = False
+        self.sent_ahead = 0
         self.quiet_since = 0.0
         self.active = True
         self._queue: deque[Cycle] = NO_QUEUE
@@ -247,7 +253,17 @@ class HttpProtocol(HttpToolsProtocol):
             return False
         self._close_after_answers()
         asyncio.get_running_loop().call_later(HALF_OPEN_S, self.transport.close)
+        if isinstance(current, ReadyCycle) or (isinstance(current, ApplicationCycle) and current.scope["method"] == "GET"):
+            self._probe(current)
         return True
+
+    def _probe(self, cycle: Cycle) -> None:
+        """Finds out whether anybody waits for the answer to a read, by sending the bytes that every answer begins with one by one. A client
+        that is gone resets the connection after the first, so the next fails and the read is cancelled."""
+        if cycle is self._current and not cycle.response_started and self.sent_ahead < len(BEGINNING) and not self.transport.is_closing():
+            self.transport.write(BEGINNING[self.sent_ahead : self.sent_ahead + 1])
+            asyncio.get_running_loop().call_later(PROBE_S * 2**self.sent_ahead, self._probe, cycle)
+            self.sent_ahead += 1
 
     def _parse(self, data: bytes) -> bool:
         try:
@@ -349,7 +365,10 @@ class HttpProtocol(HttpToolsProtocol):
             name = decode_path(path)
             self._body_limit = self.door.body_limit(method, name)
             self._check_length(headers)
-            if method == b"GET":
+            if self.door.rates.is_on and (refusal := self._above_rate(method, name, query)) is not None:
+                self._lingers = waits or self._body_limit is None  # the body will not come, or may have any length
+                cycle = ReadyCycle(self, refusal, CLOSES if self._lingers else connection)
+            elif method == b"GET":
                 cycle = None if waits else self._read_cycle(path, query, headers, connection)
             else:
                 cycle = self._write_cycle(method, name, path, query, connection)
@@ -361,6 +380,15 @@ class HttpProtocol(HttpToolsProtocol):
         if not isinstance(cycle, ReadyCycle):
             cycle.awaits_continue = waits
         self._begin(cycle)
+
+    def _above_rate(self, method: bytes, path: str, query: bytes) -> Answer | None:
+        """Counts a request for the rate limits. Returns the refusal if it is above one, or if its query is invalid."""
+        try:
+            if (operation := operation_of(method, path, query)) is not None:
+                self.door.rates.admit(operation, of_own_client=True)
+        except RostraError as error:
+            return error_answer(error)
+        return None
 
     def _log_begin(self, cycle: Cycle, request: StartedRequest) -> None:
         if self._logged is NOTHING:
@@ -488,7 +516,7 @@ class HttpProtocol(HttpToolsProtocol):
 
     def on_answered(self, head: bytes) -> None:
         """The current cycle calls this after its last byte. ``head`` is the beginning of its answer."""
-        done, self._current = self._current, None
+        done, self._current, self.sent_ahead = self._current, None, 0
         self.active = True
         self.door.busy_poll.answered()
         if self._logged and done is not None and (request := self._logged.pop(done, None)) is not None:

@@ -24,7 +24,7 @@ from rostra.model.consistency import Consistency, Contact
 from rostra.role_clients.catalog import ReadOptions, Result
 from rostra.role_clients.queries import QueryClient
 from rostra.rpc.status import http_status
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 
 T = TypeVar("T")
 
@@ -91,7 +91,7 @@ class QueryEndpoints:
         return self._answer(request, explained_json(result.value, options.consistency), result, options, NO_INDEX)
 
     async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> Answer:
-        body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value)])
+        body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
         return self._answer(request, body, result, options, result.index)
 
     def _answer(

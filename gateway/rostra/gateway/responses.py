@@ -6,7 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from rostra.gateway import dns_over_https
+from rostra.gateway.rated_paths import operation_of
 from rostra.gateway.routes import JSON_TYPE, PAYLOAD_TYPE, Route
+from rostra.rpc.rates import Operation
 
 TEXT_TYPE: Final = "text/plain"
 HTML_TYPE: Final = "text/html"
@@ -65,10 +67,12 @@ def describe_responses(route: Route) -> dict[str, Any]:
         "429": _refusal("A limit is reached."),
         "500": _refusal("The request cannot be answered now: No cluster leader, No path to datacenter, …"),
     }
+    if operation_of(route.method.encode(), route.path, b"") in (Operation.READ, Operation.WRITE):
+        found["503"] = _refusal("The server's rate limit is reached.")
     if route.path.startswith(_ABSENT):
         found["404"] = _refusal("The name in the path is unknown.")
     if route.body is not None or route.media_type == PAYLOAD_TYPE or route.path == dns_over_https.PATH:
-        found["413"] = _refusal("The body is too large.")
+        found["413"] = _refusal("The body is too large, or has too many items.")
     if route.method == "POST" and route.path == dns_over_https.PATH:
         found["415"] = _refusal(f"The media type is not {dns_over_https.MEDIA_TYPE}.")
     if route.path.startswith(("/v1/console/", "/v1/query")):

@@ -58,6 +58,7 @@ from rostra.gateway.upstreams import (
     SnapshotApi,
 )
 from rostra.gateway.writes import CatalogWrites
+from rostra.rpc.rates import Rates
 from rostra.version import VERSION
 from rostra.views.callers import Callers
 from rostra.views.reader import BarrierReader, BatchWriter
@@ -96,11 +97,12 @@ class GatewayRole:
         acl: AclApi | None = None,
         callers: Callers | None = None,
         default_token: Callable[[], str] = lambda: "",
+        rates: Rates | None = None,
     ) -> None:
         """With ``tls``, HTTPS is served too if ``settings`` has a port for it. Without ``datacenters`` there is only this one. Without
         ``autopilot`` its endpoints answer with an error. ``servers_elsewhere`` returns the Raft servers of another datacenter.
         ``explanations`` says what is in DNS. Without ``acl``, access control is off. ``callers`` knows what a token may do;
-        ``default_token`` returns that of requests without one."""
+        ``default_token`` returns that of requests without one. After a change of ``rates``, call ``reload``."""
         node_coordinates = NodeCoordinates(gossip, coordinates, callers)
         self._reads = reads = Reads(reader, node_coordinates, settings)
         datacenters = datacenters or SingleDatacenter(settings.datacenter)
@@ -161,7 +163,7 @@ class GatewayRole:
             datacenter=settings.datacenter,
             datacenters=datacenters,
         )
-        self.door = Door(self.table, reads, keys, writer, settings, guard)
+        self.door = Door(self.table, reads, keys, writer, settings, guard, rates)
         self._sockets = Sockets(self.door, settings, tls)
         self._started = False
 

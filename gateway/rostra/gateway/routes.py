@@ -66,6 +66,7 @@ READ_PATHS: Final = (
 UNRENDERED: Final = frozenset({"/v1/openapi.json", "/v1/openapi.html", "/v1/agent/monitor"})
 """GET endpoints without ``?pretty``: their answer is not JSON, or has a fixed layout."""
 
+SHORT_BYTES: Final = 1024
 JSON_TYPE: Final = "application/json"
 PAYLOAD_TYPE: Final = "application/octet-stream"
 
@@ -100,6 +101,11 @@ class Route(Struct, frozen=True):
     """The body may have any length. The handler receives it as ``Request.stream``."""
     command: CommandEndpoint[Any] | None = None
     """The endpoint behind ``handle``, if its work is one command."""
+
+    def is_long(self, body: bytes) -> bool:
+        """Whether this body may take so long to convert that it must wait for its turn (``rostra.rpc.time_slices``). Nothing may wait
+        between the turn and the conversion."""
+        return self.body is not None and len(body) > SHORT_BYTES
 
     @property
     def prefix(self) -> str:

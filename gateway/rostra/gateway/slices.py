@@ -1,8 +1,8 @@
 """Renders slow answers in slices of a millisecond, because nothing may block the loop for more than 10 ms.
 
 Slow answers are filters over thousands of records, and long lists that were not rendered before. Such an answer is made from the views as
-they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Only a few are
-rendered at one time, because the slices of all of them add up in each turn of the loop.
+they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Shorter
+answers are rendered in one piece, and wait for their turn if there are many (``rostra.rpc.time_slices``).
 """
 
 from __future__ import annotations
@@ -14,18 +14,23 @@ from typing import Final
 from rostra.gateway.lookups import Row
 from rostra.gateway.read import Read
 from rostra.gateway.resultsets import versions_of
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices, may_begin_request
 from rostra.views.view import View
 
 LARGE: Final = 500
 """Largest number of entries that are filtered or rendered without a break: some milliseconds at most."""
-AT_ONCE: Final = 2
-"""Answers that are rendered at one time; others wait."""
+SMALL: Final = 32
+"""Largest number of entries that are rendered without waiting for a turn."""
 
 
 def is_quick(read: Read, views: Sequence[View]) -> bool:
     """Whether the answer of these views is present already, or can be rendered without a break."""
     return read.results.is_current(views) or sum(map(len, views)) <= LARGE or (_is_light(read) and read.results.was_made_of(views))
+
+
+def has_turn(read: Read, views: Sequence[View]) -> bool:
+    """Whether an answer that ``is_quick`` may be rendered in this turn of the loop."""
+    return read.results.is_current(views) or sum(map(len, views)) <= SMALL or may_begin_request()
 
 
 def can_park(read: Read, views: Sequence[View]) -> bool:
@@ -41,12 +46,11 @@ def _is_light(read: Read) -> bool:
 class Slices:
     """Renders the slow answers of one gateway."""
 
-    def __init__(self) -> None:
-        self._slots = asyncio.Semaphore(AT_ONCE)
-
     async def refreshed(self, read: Read, views: Sequence[View]) -> None:
         """Returns once the answer is at least as new as the views are at the time of the call."""
         results = read.results
+        if is_quick(read, views) and not has_turn(read, views):
+            await begin_request()
         if is_quick(read, views):
             results.refresh(views)
             return
@@ -59,8 +63,7 @@ class Slices:
 
     async def rows(self, read: Read, views: Sequence[View]) -> list[Row]:
         """The rows that the read selects from these frozen views."""
-        async with self._slots:
-            return [row async for row in in_slices(read.lookup.steps(views, read.match)) if row is not None]
+        return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
 
     async def _make(self, read: Read, views: Sequence[View]) -> None:
         results = read.results

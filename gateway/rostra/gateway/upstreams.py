@@ -165,6 +165,10 @@ class KeyApi(Protocol):
         """Applies all operations, or none. ``consistency`` is for a transaction that only reads."""
         ...
 
+    def read(self, transaction: Transaction, consistency: Consistency, datacenter: str = "") -> AsyncGenerator[TransactionResult, None]:
+        """The result of a transaction that only reads, in parts of one moment. If it fails, the only part has the errors."""
+        ...
+
 
 class SessionApi(Protocol):
     """Sessions of this datacenter or another one."""

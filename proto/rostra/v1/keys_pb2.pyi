@@ -850,6 +850,68 @@ class TransactResponse(_message.Message):
 Global___TransactResponse: _TypeAlias = TransactResponse  # noqa: Y015
 
 @_typing.final
+class StreamTransactionRequest(_message.Message):
+    """StreamTransactionRequest is a transaction that only reads."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    TRANSACTION_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
+    consistency: _common_pb2.Consistency.ValueType
+    """How fresh the answer must be."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, deadline, trace."""
+
+    @_builtins.property
+    def transaction(self) -> Global___Transaction:
+        """What to read. An operation that writes is refused."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        transaction: Global___Transaction | None = ...,
+        consistency: _common_pb2.Consistency.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "transaction", b"transaction"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "header", b"header", "transaction", b"transaction"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StreamTransactionRequest: _TypeAlias = StreamTransactionRequest  # noqa: Y015
+
+@_typing.final
+class StreamTransactionResponse(_message.Message):
+    """StreamTransactionResponse is a part of the result. There is at least one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULT_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """Log index that the results show."""
+    @_builtins.property
+    def result(self) -> Global___TransactionResult:
+        """The next results. If the transaction failed, the only part has its errors."""
+
+    def __init__(
+        self,
+        *,
+        result: Global___TransactionResult | None = ...,
+        index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "result", b"result"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StreamTransactionResponse: _TypeAlias = StreamTransactionResponse  # noqa: Y015
+
+@_typing.final
 class WatchKeysRequest(_message.Message):
     """WatchKeysRequest starts a watch."""
 

@@ -61,6 +61,11 @@ class KeyValueServiceStub:
                 request_serializer=rostra_dot_v1_dot_keys__pb2.TransactRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_keys__pb2.TransactResponse.FromString,
                 _registered_method=True)
+        self.StreamTransaction = channel.unary_stream(
+                '/rostra.v1.KeyValueService/StreamTransaction',
+                request_serializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.FromString,
+                _registered_method=True)
         self.WatchKeys = channel.unary_stream(
                 '/rostra.v1.KeyValueService/WatchKeys',
                 request_serializer=rostra_dot_v1_dot_keys__pb2.WatchKeysRequest.SerializeToString,
@@ -102,7 +107,14 @@ class KeyValueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Transact(self, request, context):
-        """Transact applies all operations together, or none.
+        """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def StreamTransaction(self, request, context):
+        """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -142,6 +154,11 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
                     servicer.Transact,
                     request_deserializer=rostra_dot_v1_dot_keys__pb2.TransactRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_keys__pb2.TransactResponse.SerializeToString,
+            ),
+            'StreamTransaction': grpc.unary_stream_rpc_method_handler(
+                    servicer.StreamTransaction,
+                    request_deserializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.SerializeToString,
             ),
             'WatchKeys': grpc.unary_stream_rpc_method_handler(
                     servicer.WatchKeys,
@@ -286,6 +303,33 @@ class KeyValueService:
             '/rostra.v1.KeyValueService/Transact',
             rostra_dot_v1_dot_keys__pb2.TransactRequest.SerializeToString,
             rostra_dot_v1_dot_keys__pb2.TransactResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def StreamTransaction(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/rostra.v1.KeyValueService/StreamTransaction',
+            rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.SerializeToString,
+            rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -44,7 +44,9 @@ class KeyValueServiceStub:
     DeleteKeys: _grpc.UnaryUnaryMultiCallable[_keys_pb2.DeleteKeysRequest, _keys_pb2.DeleteKeysResponse]
     """DeleteKeys removes a key, or all keys with a prefix."""
     Transact: _grpc.UnaryUnaryMultiCallable[_keys_pb2.TransactRequest, _keys_pb2.TransactResponse]
-    """Transact applies all operations together, or none."""
+    """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB."""
+    StreamTransaction: _grpc.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]
+    """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     WatchKeys: _grpc.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]
     """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server."""
 
@@ -64,7 +66,9 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     DeleteKeys: _aio.UnaryUnaryMultiCallable[_keys_pb2.DeleteKeysRequest, _keys_pb2.DeleteKeysResponse]  # type: ignore[assignment]
     """DeleteKeys removes a key, or all keys with a prefix."""
     Transact: _aio.UnaryUnaryMultiCallable[_keys_pb2.TransactRequest, _keys_pb2.TransactResponse]  # type: ignore[assignment]
-    """Transact applies all operations together, or none."""
+    """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB."""
+    StreamTransaction: _aio.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]  # type: ignore[assignment]
+    """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     WatchKeys: _aio.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]  # type: ignore[assignment]
     """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server."""
 
@@ -111,7 +115,15 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.TransactRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_keys_pb2.TransactResponse, _abc.Awaitable[_keys_pb2.TransactResponse]]:
-        """Transact applies all operations together, or none."""
+        """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB."""
+
+    @_abc_1.abstractmethod
+    def StreamTransaction(
+        self,
+        request: _keys_pb2.StreamTransactionRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_keys_pb2.StreamTransactionResponse], _abc.AsyncIterator[_keys_pb2.StreamTransactionResponse]]:
+        """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
 
     @_abc_1.abstractmethod
     def WatchKeys(

@@ -10,13 +10,14 @@
 ``etcd``           the consensus role with its log on an etcd cluster, and the Raft log that the node had before
 ``pools``          settings of the gossip role
 ``dns``            settings of the dns role; with ``workers``, further processes that answer DNS
-``gateway``        settings of the gateway
+``gateway``        settings of the gateway; ``rates`` those of the rate limits
 ``members``        addresses of the servers, from gossip or consensus
 ``any_catalog``    single requests to the first catalog that answers; with ``in_turn``, which asks one server after the other
 ``datacenters``    names and views of other datacenters
 ``programs``       forwards programs without an agent from a client agent to a server
 ``snapshots``      backup and restore for the gateway. From the ``current_catalog``, ``keys`` gets its keys, transactions and sessions,
                    ``acl`` the records of access control, ``console`` the data of the web console, and ``queries`` prepared queries
+``transactions``   reads the results of a transaction in parts
 ``parts``          views, server search and metrics port, with the interface of a role
 ``tokens``         the tokens that the agent acts for
 ``doors``          the doors of the process, and which services each of them offers; with ``public_door``, the gRPC port for clients

@@ -277,6 +277,7 @@ def _build_gateway(assembly: Assembly) -> None:
         acl=CatalogAcl(current, hub) if assembly.tokens is not None else None,
         callers=hub.callers,
         default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",
+        rates=assembly.rates,
     )
     assignments = _build_xds(assembly)
 

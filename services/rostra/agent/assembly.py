@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct, field
 
 from rostra.role_clients.gossip import GossipClient
+from rostra.rpc.rates import Rates
 
 if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.any_catalog import AnyCatalog
@@ -36,6 +37,7 @@ class Assembly(Struct):
     control: Control
     folder: DataFolder | None
     rng: random.Random = field(default_factory=random.Random)
+    rates: Rates = field(default_factory=Rates)
     parts: list[Role] = field(default_factory=list)
     near_log: NearLog | None = None
     """The log in this process."""

@@ -13,7 +13,9 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.doors import build_doors
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
+from rostra.agent.rates import rate_settings
 from rostra.agent.tokens import AgentTokens
+from rostra.config import Settings
 from rostra.model.addresses import host_port
 from rostra.rpc.refused_peers import RefusedPeers
 from rostra.v1 import consensus_pb2_grpc, gossip_pb2_grpc, raft_pb2_grpc
@@ -29,6 +31,12 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
     if settings.acl.enabled:
         assembly.tokens = AgentTokens(settings.acl, assembly.path)
         assembly.control.prepare_tokens = assembly.tokens.prepare
+
+    def set_rates(new: Settings) -> None:
+        assembly.rates.configure(rate_settings(new, has_catalog="catalog" in run))
+
+    set_rates(settings)
+    assembly.control.reload_rates = set_rates
     if "gossip" in run:
         _build_gossip(assembly)
     if "consensus" in run:

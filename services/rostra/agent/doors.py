@@ -17,6 +17,7 @@ from rostra.listening import Ownership
 from rostra.model.addresses import host_port
 from rostra.rpc.doors import Door
 from rostra.rpc.handlers import Handlers
+from rostra.rpc.rated_methods import with_rates
 from rostra.tls.certificates import Certificates
 from rostra.tls.credentials import server_credentials
 
@@ -62,14 +63,15 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
 
         doors.append(public_door(assembly, here))
     if wiring.is_here("consensus") and settings.ports.server > 0:
-        served = _between_agents(wiring)
+        served = with_rates(_between_agents(wiring), assembly.rates, for_clients=False)
         address = host_port(settings.addresses.bind, settings.ports.server)
         doors.append(Door("server port", [address], served, here, credentials(wiring.certificates.internal_rpc)))
     role_doors = [assembly.folder.socket(role) for role in settings.roles.run] if assembly.folder is not None else []
     if settings.roles.grpc_addr:
         role_doors.append(settings.roles.grpc_addr)
     if role_doors:
-        doors.append(Door("role door", role_doors, wiring.handlers, here, credentials(wiring.certificates.internal_rpc)))
+        served = with_rates(wiring.handlers, assembly.rates, for_clients=False)
+        doors.append(Door("role door", role_doors, served, here, credentials(wiring.certificates.internal_rpc)))
     if settings.telemetry.metrics_addr:
         doors.append(MetricsPart(settings.telemetry.metrics_addr, assembly.parts))
     return doors

@@ -9,6 +9,7 @@ from typing import Final, Protocol
 from grpc import aio
 
 from rostra.agent.current_catalog import CurrentCatalog
+from rostra.agent.transactions import read_in_parts
 from rostra.errors import PermissionDenied, Unavailable
 from rostra.model.consistency import Consistency, Contact
 from rostra.model.key_answers import FoundKey, FoundKeys, ListedKeys
@@ -86,6 +87,9 @@ class CatalogKeys:
             return (await client.transact(transaction, consistency, request_id=request_id))[1]
 
         return await self._current.ask(transact, only_once=True)
+
+    def read(self, transaction: Transaction, consistency: Consistency, datacenter: str = "") -> AsyncGenerator[TransactionResult, None]:
+        return read_in_parts(self._current, transaction, consistency, datacenter)
 
     def _found(self, answer: keys_pb2.GetKeysResponse) -> FoundKeys:
         """Converts an answer. A catalog in this process gives the same one while it is true."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from rostra.accepting import GRPC_SHARE, open_files_limit
 from rostra.agent.assembly import Assembly
 from rostra.agent.doors import PUBLIC_SERVICES, SERVICES_OF, credentials, socket_ownership
 from rostra.agent.gossip_servicer import PUBLIC_GOSSIP_METHODS, PublicGossip
@@ -12,6 +13,7 @@ from rostra.model.addresses import host_port
 from rostra.rpc.doors import Door, Readiness
 from rostra.rpc.forward import forward, readiness
 from rostra.rpc.handlers import Handlers
+from rostra.rpc.rated_methods import with_rates
 from rostra.v1 import gossip_pb2_grpc
 from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
 
@@ -32,6 +34,7 @@ def public_door(assembly: Assembly, here: Readiness) -> Door:
         ownership=socket_ownership(settings),
         is_optional="grpc" in settings.ports.unasked,
         default_token=(lambda: tokens.for_requests) if tokens is not None else None,
+        max_connections=int(open_files_limit() * GRPC_SHARE),
     )
 
 
@@ -49,4 +52,5 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
     public = [f"/rostra.v1.GossipService/{method}" for method in PUBLIC_GOSSIP_METHODS]
     shown = handlers.only([*public, f"/{DISCOVERY_SERVICE}/*", *(f"/rostra.v1.{service}/*" for service in PUBLIC_SERVICES)])
-    return shown, {service: ask for service, ask in ready.items() if service in shown.services}
+    rated = with_rates(shown, assembly.rates, for_clients=True)
+    return rated, {service: ask for service, ask in ready.items() if service in shown.services}

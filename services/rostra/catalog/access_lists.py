@@ -16,7 +16,7 @@ from rostra.filters.access import ACCESS
 from rostra.model.access import AccessKind, AccessRecord, BindingRule, Link, Role, Token
 from rostra.model.proto_access import access_record_to_proto
 from rostra.rpc.pages import PAGE_BYTES
-from rostra.rpc.time_slices import TimeSlice
+from rostra.rpc.time_slices import begin_request
 from rostra.v1 import acl_pb2
 
 CHUNK: Final = 16
@@ -67,7 +67,7 @@ async def list_page(
     With ``paged``, only as many as fit into a page, and the last key if there may be more."""
     table: AccessTable[AccessRecord] = tables.by_kind[kind]
     page: list[acl_pb2.AclRecord] = []
-    size, time_slice = 0, TimeSlice()
+    size, time_slice = 0, await begin_request()
     while chunk := table.behind(after, CHUNK):
         for after, stored in chunk:
             record = show(shown(tables, stored))

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final
+from itertools import chain, groupby
+from typing import Final, cast
 
 from rostra.catalog.moment import Moment
 from rostra.catalog.sorted_records import SortedRecords, end_of_prefix
 from rostra.catalog.state import CatalogState
 from rostra.catalog.store import fold
-from rostra.catalog.transactions import run
+from rostra.catalog.transactions import Record, run
 from rostra.model.key_answers import FoundKey
-from rostra.model.keys import KeyValue, Transaction, TransactionResult
+from rostra.model.keys import KeyOperation, KeyValue, KeyVerb, OperationError, Transaction, TransactionResult
 from rostra.model.sessions import Session
 
 PART_KEYS: Final = 256
@@ -80,6 +81,29 @@ def read_transaction(state: CatalogState, transaction: Transaction) -> Transacti
     """The result of a transaction that only reads."""
     assert is_read_only(transaction), "a transaction that writes must be in the log"
     return run(state.store, Moment(state.applied_index, state.time_ns), transaction)
+
+
+def read_transaction_in_parts(state: CatalogState, transaction: Transaction) -> Iterator[TransactionResult]:
+    """``read_transaction`` without a limit for the size, as of the time of the call. If it fails, the only part has the errors."""
+    found: list[Iterable[Record]] = []
+    errors: list[OperationError] = []
+    for number, operation in enumerate(transaction.operations):
+        if isinstance(operation, KeyOperation) and operation.verb is KeyVerb.GET_TREE:
+            found.append(chain.from_iterable(list_keys(state, operation.key).parts()))
+        else:
+            result = read_transaction(state, Transaction((operation,)))
+            found.append(result.results)
+            errors += (OperationError(number, error.message) for error in result.errors)
+    return iter((TransactionResult(errors=tuple(errors)),)) if errors else _results(chain.from_iterable(found))
+
+
+def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
+    """Each record of the catalog is a part of its own, because its size is not known."""
+    for are_keys, group in groupby(records, lambda record: isinstance(record, KeyValue)):
+        if are_keys:
+            yield from (TransactionResult(tuple(part)) for part in _parts(cast("Iterator[KeyValue]", group), 0))
+        else:
+            yield from (TransactionResult((record,)) for record in group)
 
 
 def list_sessions(state: CatalogState, *, session_id: str = "", node: str = "") -> list[Session]:

@@ -11,7 +11,7 @@ from rostra.access.caller import Caller, unrestricted
 from rostra.access.levels import Level, Resource
 from rostra.catalog.command_rights import find_refusals
 from rostra.catalog.datacenters import in_any_datacenter, stream_in_any_datacenter
-from rostra.catalog.key_reads import get_keys, is_read_only, list_keys, read_transaction
+from rostra.catalog.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
 from rostra.catalog.parts import CatalogParts
 from rostra.catalog.read_service import FreshReads, timeout_s
 from rostra.catalog.results import CommandOutcome
@@ -20,12 +20,14 @@ from rostra.catalog.visibility import sees_key
 from rostra.catalog.write_service import ClientWrites
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.model.consistency import Consistency
-from rostra.model.keys import KeyOperation, KeyValue, KeyVerb, TransactionResult, key_bytes, rule_name
+from rostra.model.key_rules import MAX_OPERATIONS
+from rostra.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
 from rostra.model.proto import consistency_from_proto
 from rostra.model.proto_keys import key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.model.topics import ACCESS_TOPIC, key_topic, keys_topic
 from rostra.rpc.handlers import count_refusal
 from rostra.rpc.stream_tasks import StreamTasks
+from rostra.rpc.time_slices import begin_request
 from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
 
 MAX_KEYS: Final = 1024
@@ -102,6 +104,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
     async def ListKeyValues(self, request: keys_pb2.ListKeyValuesRequest, context: Any) -> AsyncIterator[keys_pb2.ListKeyValuesResponse]:
         consistency = consistency_from_proto(request.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
+        time_slice = await begin_request()
         caller = await self._access.caller()
         self._check_list(caller, request.prefix)
         found = list_keys(
@@ -114,11 +117,12 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
             sees=partial(sees_key, caller),
         )
         meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency)
-        for part in found.parts():
+        for number, part in enumerate(found.parts()):
+            if number and time_slice.is_over():
+                await time_slice.next()
             if part:
                 yield keys_pb2.ListKeyValuesResponse(records=[key_value_to_proto(record) for record in part], meta=meta)
                 meta = None
-            await asyncio.sleep(0)
         if meta is not None:
             yield keys_pb2.ListKeyValuesResponse(meta=meta)
 
@@ -155,16 +159,12 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def Transact(self, request: keys_pb2.TransactRequest, context: Any) -> keys_pb2.TransactResponse:
-        transaction, header = transaction_from_proto(request.transaction), request.header
+        transaction, header = _transaction(request.transaction), request.header
         only_reads = is_read_only(transaction)
         consistency = consistency_from_proto(request.consistency)
         caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
-        refusals = find_refusals(transaction, caller, self._driver.state.store)
-        if refusals:
-            count_refusal("rostra.v1.KeyValueService", "Transact")
-            with self._audit.record(transaction, header.request_id) as recording:
-                recording.outcome = CommandOutcome(0, PermissionDenied(refusals[0].message))
-            return keys_pb2.TransactResponse(result=transaction_result_to_proto(TransactionResult(errors=refusals)))
+        if (refusal := self._refusal("Transact", transaction, caller, header)) is not None:
+            return keys_pb2.TransactResponse(result=refusal)
         transaction = without_clues(transaction, caller)
         if only_reads:
             await self._reads.wait(consistency, timeout_s(header))
@@ -175,6 +175,42 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
                 index, result = await self._commands.transact(transaction, request_id=header.request_id, timeout_s=timeout_s(header))
                 recording.outcome = CommandOutcome(index, None, result)
         return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible_result(result, caller)), index=index)
+
+    @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def StreamTransaction(
+        self, request: keys_pb2.StreamTransactionRequest, context: Any
+    ) -> AsyncIterator[keys_pb2.StreamTransactionResponse]:
+        transaction = _transaction(request.transaction)
+        if not is_read_only(transaction):
+            raise BadRequest("a transaction that writes needs Transact", field="transaction")
+        await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
+        time_slice = await begin_request()
+        caller = await self._access.caller()
+        if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
+            yield keys_pb2.StreamTransactionResponse(result=refusal)
+            return
+        index, is_empty = self._driver.state.applied_index, True
+        for number, part in enumerate(read_transaction_in_parts(self._driver.state, without_clues(transaction, caller))):
+            if number and time_slice.is_over():
+                await time_slice.next()
+            visible = visible_result(part, caller)
+            if visible.results or visible.errors:  # empty parts would tell how many keys are hidden
+                is_empty = False
+                yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index)
+        if is_empty:
+            yield keys_pb2.StreamTransactionResponse(index=index)
+
+    def _refusal(
+        self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
+    ) -> keys_pb2.TransactionResult | None:
+        """The result of a transaction for which the caller lacks a right, which is counted and recorded; else None."""
+        refusals = find_refusals(transaction, caller, self._driver.state.store)
+        if not refusals:
+            return None
+        count_refusal("rostra.v1.KeyValueService", method)
+        with self._audit.record(transaction, header.request_id) as recording:
+            recording.outcome = CommandOutcome(0, PermissionDenied(refusals[0].message))
+        return transaction_result_to_proto(TransactionResult(errors=refusals))
 
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def WatchKeys(self, request: keys_pb2.WatchKeysRequest, context: Any) -> AsyncIterator[keys_pb2.WatchKeysResponse]:
@@ -232,6 +268,12 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         """Raises ``PermissionDenied`` if the key list policy is on, and the caller may not list the keys with this prefix."""
         if self._access.key_list_policy:
             caller.require(Resource.KEY, Level.LIST, rule_name(prefix))
+
+
+def _transaction(message: keys_pb2.Transaction) -> Transaction:
+    if (count := len(message.operations)) > MAX_OPERATIONS:
+        raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
+    return transaction_from_proto(message)
 
 
 def _changes(

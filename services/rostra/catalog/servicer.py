@@ -43,7 +43,7 @@ from rostra.model.proto import (
 from rostra.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
 from rostra.role_clients.gossip import GossipClient
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 from rostra.telemetry.dns_names import warn_about_dns_names
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -268,7 +268,7 @@ async def _messages(
     before ``wanted``, or a filter expression could tell what hidden records have."""
     messages: list[Any] = []
     size = 0
-    async for record in in_slices(list(records)):
+    async for record in in_slices(list(records), await begin_request()):
         if not sees(record) or (wanted is not None and not wanted(record)):
             continue
         message = convert(record)

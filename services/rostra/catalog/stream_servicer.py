@@ -33,9 +33,11 @@ from rostra.model.proto import topic_from_proto
 from rostra.model.topics import Topic, TopicKind, token_topic
 from rostra.rpc.caller import TOKEN
 from rostra.rpc.hello import check_hello, make_hello
+from rostra.rpc.rated_methods import admit_write
+from rostra.rpc.request_lists import count_lists, is_long_write
 from rostra.rpc.status import detail_from_error
 from rostra.rpc.stream_tasks import StreamTasks
-from rostra.rpc.time_slices import TimeSlice
+from rostra.rpc.time_slices import TimeSlice, begin_request
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 from rostra.views.history import Place, Relation
@@ -169,6 +171,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             async for request in requests:
                 time_slice = TimeSlice()  # writes may be committed at once
                 for write in request.batch.writes:
+                    if is_long_write(write):
+                        await begin_request()
                     while results.is_full:
                         await results.room()
                     pending = results.begin(write.sequence)
@@ -205,6 +209,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         header, tell = write.header, pending.end
         try:
             self._check_datacenter(header.datacenter)
+            admit_write(write)
+            count_lists(write)
             command, request_id = _command(write)
             if self._audit.is_on:
                 tell = StreamRecording(self._audit, command, request_id, caller, write.client, tell)

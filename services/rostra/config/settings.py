@@ -241,12 +241,17 @@ class Queries(Group, frozen=True):
 
 
 class Limits(Group, frozen=True):
-    """Limits for one client."""
+    """Limits for one client, and rates for all together."""
 
     http_max_conns_per_client: int
     https_handshake_timeout_s: float
     kv_max_value_size: int
     txn_max_req_len: int
+    rpc_rate: float
+    rpc_max_burst: int
+    request_mode: str
+    read_rate: float
+    write_rate: float
 
 
 class Http(Group, frozen=True):

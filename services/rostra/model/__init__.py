@@ -17,6 +17,7 @@
 ``plain``          cleans addresses of a registration before it is proposed
 ``rules``          the limits for the content of a command, checked before it is proposed; ``key_rules`` those for keys and sessions,
                    ``query_rules`` those for prepared queries, ``access_rules`` those for access control
+``list_limits``    the limits for the lists and maps of a request, checked before it is converted
 ``commands``       registry: one row for each type of command, with its level
 ``consensus``      the replicated log as clients of ConsensusService see it
 ``topics``         the parts of the catalog that clients can watch

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final
 
 from grpc import aio
@@ -85,16 +86,10 @@ class KeyValueClient:
                 limit=limit,
             )
         )
-        try:
+        with _reading(call):
             async for part in call:
                 meta = part.meta if readable(part).HasField("meta") else None
                 yield meta, [key_value_from_proto(record) for record in part.records]
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        except aio.UsageError as error:
-            raise Unavailable(str(error)) from None
-        finally:
-            call.cancel()
 
     async def write(self, operation: KeyOperation, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> Outcome:
         """Applies one writing operation."""
@@ -135,9 +130,37 @@ class KeyValueClient:
         answer = await answer_of(self._stub.Transact(request, timeout=timeout_s))
         return answer.index, transaction_result_from_proto(answer.result)
 
+    async def stream_transaction(
+        self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT, timeout_s: float = TIMEOUT_S
+    ) -> AsyncGenerator[TransactionResult, None]:
+        """The result of a transaction that only reads, in parts. An older server raises ``Unsupported``."""
+        call = self._stub.StreamTransaction(
+            keys_pb2.StreamTransactionRequest(
+                header=request_header(self._datacenter, timeout_s),
+                transaction=transaction_to_proto(transaction),
+                consistency=common_pb2.Consistency.ValueType(consistency.value),
+            )
+        )
+        with _reading(call):
+            async for part in call:
+                yield transaction_result_from_proto(readable(part).result)
+
     def _get(self, keys: Sequence[bytes], consistency: Consistency, timeout_s: float) -> keys_pb2.GetKeysRequest:
         return keys_pb2.GetKeysRequest(
             header=request_header(self._datacenter, timeout_s),
             consistency=common_pb2.Consistency.ValueType(consistency.value),
             keys=keys,
         )
+
+
+@contextmanager
+def _reading(call: Any) -> Iterator[None]:
+    """Converts the errors of a stream, and ends it."""
+    try:
+        yield
+    except aio.AioRpcError as error:
+        raise error_from_rpc(error) from None
+    except aio.UsageError as error:
+        raise Unavailable(str(error)) from None
+    finally:
+        call.cancel()

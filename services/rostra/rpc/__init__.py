@@ -1,6 +1,8 @@
 """How roles call each other: gRPC over a socket, or within the process.
 
 ``handlers``            the methods of a role, with error conversion and metrics
+``request_lists``       counts the lists in a request before it is converted
+``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door
 ``doors``               listeners that serve them on ports and unix sockets
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC
@@ -19,6 +21,6 @@
 ``hold_time``           how long a request waits for a leader
 ``first_step``          runs a request that does not wait without a task
 ``stream_tasks``        tasks that run beside the generator of a stream
-``time_slices``         long work that lets other tasks run
+``time_slices``         long work that lets other tasks run, and the order of its slices
 ``until_first_ends``    runs the tasks of a stream until the first of them ends
 """

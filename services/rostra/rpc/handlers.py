@@ -7,7 +7,7 @@ import functools
 import logging
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from typing import Any
+from typing import Any, Final, NamedTuple
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -16,9 +16,14 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.rpc.caller import take_token
+from rostra.rpc.request_lists import count_lists, has_counted_lists
 from rostra.rpc.status import DETAIL_KEY, detail_from_error, grpc_status
+from rostra.rpc.time_slices import begin_request
 
 log = logging.getLogger("rostra.rpc")
+
+SHORT_BYTES: Final = 1024
+"""A longer request with lists may take long to convert, so it waits for its turn (``time_slices``)."""
 
 _LATENCY = Histogram(
     "rostra_rpc_seconds",
@@ -67,8 +72,12 @@ class Handlers:
 
 
 def _wrap(service: str, method: str, handler: grpc.RpcMethodHandler[Any, Any]) -> grpc.RpcMethodHandler[Any, Any]:
-    serde = {"request_deserializer": handler.request_deserializer, "response_serializer": handler.response_serializer}
-    single = {**serde, "request_deserializer": _catching(handler.request_deserializer)}
+    read: Any = handler.request_deserializer
+    is_counted = read is not None and has_counted_lists(f"{service}.{method}", read(b""))
+    if is_counted:
+        read = _counting(read)
+    serde = {"request_deserializer": read, "response_serializer": handler.response_serializer}
+    single = {**serde, "request_deserializer": _deferring(read, is_counted=is_counted)}
     if handler.unary_unary:
         return grpc.unary_unary_rpc_method_handler(_unary(service, method, handler.unary_unary), **single)
     if handler.unary_stream:
@@ -76,15 +85,40 @@ def _wrap(service: str, method: str, handler: grpc.RpcMethodHandler[Any, Any]) -
     return grpc.stream_stream_rpc_method_handler(_stream(service, method, handler.stream_stream), **serde)
 
 
-def _catching(deserialize: Any) -> Callable[[bytes], Any]:
-    """Returns an error in place of a request that cannot be decoded, so that the method answers it. gRPC itself would report an unexpected
-    server error, and would fail if the caller has disconnected."""
+def _counting(deserialize: Any) -> Callable[[bytes], Any]:
+    """Raises ``BadRequest`` for a request with too many items. Requests within the process are not counted again."""
 
     def read(data: bytes) -> Any:
+        request = deserialize(data)
+        count_lists(request)
+        return request
+
+    return read
+
+
+class _Unread(NamedTuple):
+    """A request that the method decodes itself."""
+
+    data: bytes
+    deserialize: Callable[[bytes], Any]
+
+    async def read(self) -> Any:
+        if len(self.data) > SHORT_BYTES:
+            await begin_request()
+        return self.deserialize(self.data)
+
+
+def _deferring(deserialize: Any, *, is_counted: bool) -> Callable[[bytes], Any]:
+    """Leaves two kinds of requests to the method. A long one with lists must wait for its turn. For one that cannot be decoded, gRPC itself
+    would report an unexpected server error, and would fail if the caller has disconnected."""
+
+    def read(data: bytes) -> Any:
+        if is_counted and len(data) > SHORT_BYTES:
+            return _Unread(data, deserialize)
         try:
             return deserialize(data)
-        except DecodeError as error:
-            return error
+        except DecodeError:
+            return _Unread(data, deserialize)
 
     return read
 
@@ -97,13 +131,13 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
         started = time.perf_counter()
         take_token(context)
         try:
-            if type(request) is DecodeError:
-                raise request
+            if type(request) is _Unread:
+                request = await request.read()
             return await behaviour(request, context)
         except aio.AbortError:
             raise
         except Exception as error:  # the edge of the process: every error becomes a status
-            await _abort(service, method, error, context)
+            await abort(service, method, error, context)
         finally:
             latency.observe(time.perf_counter() - started)
 
@@ -117,15 +151,15 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
         open_streams.inc()
         take_token(context)
         try:
-            if type(request) is DecodeError:
-                raise request
+            if type(request) is _Unread:
+                request = await request.read()
             async with contextlib.aclosing(behaviour(request, context)) as messages:
                 async for message in messages:
                     yield message
         except aio.AbortError:
             raise
         except Exception as error:  # as above
-            await _abort(service, method, error, context)
+            await abort(service, method, error, context)
         finally:
             open_streams.dec()
 
@@ -137,7 +171,8 @@ def count_refusal(service: str, method: str) -> None:
     _REFUSED.labels(service, method).inc()
 
 
-async def _abort(service: str, method: str, error: Exception, context: Any) -> None:
+async def abort(service: str, method: str, error: Exception, context: Any) -> None:
+    """Ends a call with the status of the error, and counts it."""
     trailing: tuple[tuple[str, bytes], ...] = ()
     if isinstance(error, DecodeError):
         error = BadRequest(f"the request cannot be read: {error}")

@@ -6,11 +6,12 @@ entries of the time when it was made.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any, Final, TypeVar
 
 from google.protobuf.message import Message
+
+from rostra.rpc.time_slices import TimeSlice
 
 PAGE_BYTES: Final = 128 * 1024
 """A page ends after this size. An answer may have 4 MiB, so there is room for a large last entry. A page takes some milliseconds."""
@@ -39,4 +40,4 @@ async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], 
         if not answer.more:
             return
         after = last(answer)
-        await asyncio.sleep(0)  # a page takes some milliseconds, so other tasks must run in between
+        await TimeSlice().next()  # a page takes some milliseconds, so other tasks must run in between

@@ -1,25 +1,43 @@
-"""Long work in slices of a millisecond: nothing may block the event loop for more than 10 ms."""
+"""Long work in slices of a millisecond, of which each turn of the event loop runs only a few (docs/design/gateway.md).
+
+Everything else, such as Raft's messages, gossip, renewals and short requests, runs in every turn and waits for these few slices only.
+Slices wait in three lanes. Each lane has one slice in each turn, so none can hold up another:
+
+- The process's own work, such as applying the log, takes turns (``TimeSlice()``).
+- The first slice of each request that may be long runs in the order of arrival (``begin_request``). Most requests need no second one.
+- Of the requests that need more, the oldest goes first. So few are in progress at a time, and one whose client reads slowly holds no place.
+"""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable
-from time import perf_counter
-from typing import Final, TypeVar
+from functools import lru_cache
+from heapq import heappop, heappush
+from itertools import count
+from time import perf_counter, thread_time
+from typing import Final, NamedTuple, TypeVar
 
 T = TypeVar("T")
 
 SLICE_S: Final = 0.001
 CHECK_EVERY: Final = 16
 """Items between two checks of the clock."""
+OVERRUN_S: Final = 0.02
+"""Some steps of a request cannot be divided. After a turn with this much processor time, the lane rests for as long as the turn took."""
+MAX_REST_S: Final = 1.0
+
+_numbers: Final = count(1)
 
 
 class TimeSlice:
     """The time for which work may run before other tasks get a turn. The work checks ``is_over`` after each of its steps."""
 
-    __slots__ = ("_end",)
+    __slots__ = ("_end", "_request")
 
-    def __init__(self) -> None:
+    def __init__(self, request: int = 0) -> None:
+        """``request`` is the number that ``begin_request`` gave to the request; 0 for the process's own work."""
+        self._request = request
         self._end = perf_counter() + SLICE_S
 
     def is_over(self) -> bool:
@@ -27,14 +45,102 @@ class TimeSlice:
 
     async def next(self) -> None:
         """Lets other tasks run, then begins a new slice."""
-        await asyncio.sleep(0)
+        lanes = _lanes(asyncio.get_running_loop())
+        await (lanes.further.wait(self._request) if self._request else lanes.own.wait(next(_numbers)))
         self._end = perf_counter() + SLICE_S
 
 
-async def in_slices(items: Iterable[T]) -> AsyncIterator[T]:
-    """Yields ``items``, and lets other tasks run after each slice. For work that takes some microseconds per item."""
-    time_slice = TimeSlice()
+def may_begin_request() -> bool:
+    """Whether a request that may be long can have its first slice at once. If so, the caller uses it; else it awaits ``begin_request``."""
+    return _lanes(asyncio.get_running_loop()).first.take_if_free()
+
+
+async def begin_request() -> TimeSlice:
+    """Returns the first slice of a request that may be long. Does not wait while this turn has time for it."""
+    number = next(_numbers)
+    if not may_begin_request():
+        await _lanes(asyncio.get_running_loop()).first.wait(number)
+    return TimeSlice(number)
+
+
+async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> AsyncIterator[T]:
+    """Yields ``items``, and lets other tasks run after each slice. For work that takes some microseconds per item. A request passes its
+    ``time_slice``."""
+    time_slice = time_slice or TimeSlice()
     for number, item in enumerate(items):
         yield item
         if number % CHECK_EVERY == 0 and time_slice.is_over():
             await time_slice.next()
+
+
+class _Lane:
+    """Tasks that share one slice in each turn. A task often needs only a small part of it, so the lane wakes twice as many as the last turn
+    had time for. Those that find the slice used up keep their place."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, *, rests: bool) -> None:
+        self._loop = loop
+        self._rests = rests
+        self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
+        self._served = 0
+        self._end = 0.0
+        self._processor_s = 0.0
+        self._is_scheduled = False
+
+    def take_if_free(self) -> bool:
+        """Takes a part of this turn's slice, unless others wait for it or it is used up."""
+        return not self._waiting and self._take()
+
+    async def wait(self, place: int) -> None:
+        """Returns in a later turn, with a part of its slice. The lowest place goes first."""
+        if not self._waiting:
+            await asyncio.sleep(0)  # work that is alone in its lane needs no place
+            if self.take_if_free():
+                return
+        while True:
+            turn = self._loop.create_future()
+            heappush(self._waiting, (place, next(_numbers), turn))
+            self._schedule()
+            await turn
+            if self._take():
+                return
+
+    def _take(self) -> bool:
+        if not self._served:
+            self._end, self._processor_s = perf_counter() + SLICE_S, thread_time()
+            self._schedule()
+        elif perf_counter() >= self._end:
+            return False
+        self._served += 1
+        return True
+
+    def _schedule(self) -> None:
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._end_turn)
+
+    def _end_turn(self) -> None:
+        if self._rests and self._served and thread_time() - self._processor_s > OVERRUN_S:
+            self._loop.call_later(min(perf_counter() - self._end, MAX_REST_S), self._wake)
+        else:
+            self._wake()
+
+    def _wake(self) -> None:
+        wanted, self._served, self._is_scheduled = 2 * self._served or 1, 0, False
+        while wanted and self._waiting:
+            turn = heappop(self._waiting)[2]
+            if not turn.cancelled():
+                turn.set_result(None)
+                wanted -= 1
+        if self._waiting:
+            self._schedule()  # behind the woken tasks
+
+
+class _Lanes(NamedTuple):
+    own: _Lane
+    first: _Lane
+    further: _Lane
+
+
+@lru_cache(maxsize=16)  # an agent has one event loop; a program that embeds agents may have more
+def _lanes(loop: asyncio.AbstractEventLoop) -> _Lanes:
+    return _Lanes(_Lane(loop, rests=False), _Lane(loop, rests=True), _Lane(loop, rests=True))

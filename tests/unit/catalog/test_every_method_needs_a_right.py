@@ -83,6 +83,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "PutKey": {"key": b"app/x", "value": b"new"},
     "DeleteKeys": {"key": b"app/", "with_prefix": True},
     "Transact": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_SET, "key": b"app/x"}}]}},
+    "StreamTransaction": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_GET_TREE, "key": b"app/"}}]}},
     "WatchKeys": {"with_prefix": True},
     "CreateSession": {"session": {"node": "n1"}},
     "DestroySession": {"id": SESSION},

@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.catalog.key_reads import get_keys, is_read_only, list_keys, read_transaction
+from rostra.catalog.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
 from rostra.errors import NoLeader, NoPath, NotFound
 from rostra.model.consistency import Consistency
 from rostra.model.key_answers import FoundKey, FoundKeys, ListedKeys
@@ -69,6 +69,12 @@ class SmallKeys:
         result = self.hub.apply_outcome(transaction).transaction
         assert result is not None
         return result
+
+    async def read(self, transaction: Transaction, consistency: Consistency, datacenter: str = ""):
+        self._check(consistency, datacenter)
+        yield TransactionResult()
+        for part in read_transaction_in_parts(self.hub.state, transaction):
+            yield part
 
     def _check(self, consistency: Consistency, datacenter: str) -> None:
         if datacenter not in self.datacenters:

@@ -12,7 +12,6 @@ STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DU
 ONE_CONSOLE = "the agent serves its own console"
 NO_METRICS = "the console shows no metrics of services"
 NO_MESH = "there is no mesh"
-NO_RATE = "requests between agents are bounded by queues, not by rates"
 NO_PHONE = "rostra makes no update checks"
 
 LIMITS = (
@@ -23,17 +22,22 @@ LIMITS = (
     Key(HARMLESS, "limits.rpc_handshake_timeout", DURATION, 5.0, "Time for a TLS handshake of the server port.",
         note="gRPC's own limit holds"),
     Key(HARMLESS, "limits.rpc_client_timeout", DURATION, 60.0, "Time for a read from a server.", note="each call has its own deadline"),
-    Key(HARMLESS, "limits.rpc_rate", Kind.FLOAT, -1.0, "Requests per second to servers.", note=NO_RATE),
-    Key(HARMLESS, "limits.rpc_max_burst", INT, 1000, "Requests at once to servers.", note=NO_RATE),
-    Key(HARMLESS, "limits.rpc_max_conns_per_client", INT, 100, "Connections of one client to a server.", note=NO_RATE),
+    Key(WORKS, "limits.rpc_rate", Kind.FLOAT, -1.0, "Requests per second of this agent's clients that need the servers; -1 for no limit.",
+        field="limits.rpc_rate", reloadable=True),
+    Key(WORKS, "limits.rpc_max_burst", INT, 1000, "Requests that may exceed rpc_rate after a quiet time.", field="limits.rpc_max_burst",
+        reloadable=True),
+    Key(HARMLESS, "limits.rpc_max_conns_per_client", INT, 100, "Connections of one client to a server.",
+        note="requests between agents share a few connections"),
     Key(WORKS, "limits.kv_max_value_size", INT, 512 * 1024, "Bytes of the value of a key.", field="limits.kv_max_value_size", minimum=1,
         maximum=512 * 1024, reloadable=True),
     Key(WORKS, "limits.txn_max_req_len", INT, 512 * 1024, "Bytes of the body of a transaction.", field="limits.txn_max_req_len",
         minimum=1, maximum=1 << 20, reloadable=True),
-    Key(HARMLESS, "limits.request_limits.mode", STRING, "disabled", "What happens above the rates.",
-        choices=("disabled", "permissive", "enforcing"), note=NO_RATE),
-    Key(HARMLESS, "limits.request_limits.read_rate", Kind.FLOAT, -1.0, "Reads per second.", note=NO_RATE),
-    Key(HARMLESS, "limits.request_limits.write_rate", Kind.FLOAT, -1.0, "Writes per second.", note=NO_RATE),
+    Key(WORKS, "limits.request_limits.mode", STRING, "disabled", "What a server does above read_rate and write_rate.",
+        choices=("disabled", "permissive", "enforcing"), field="limits.request_mode", reloadable=True),
+    Key(WORKS, "limits.request_limits.read_rate", Kind.FLOAT, -1.0, "Reads per second at this server; -1 for no limit.",
+        field="limits.read_rate", reloadable=True),
+    Key(WORKS, "limits.request_limits.write_rate", Kind.FLOAT, -1.0, "Writes per second at this server; -1 for no limit.",
+        field="limits.write_rate", reloadable=True),
 )  # fmt: skip
 
 HTTP = (
