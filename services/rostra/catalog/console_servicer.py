@@ -45,7 +45,7 @@ from rostra.model.keys import rule_name
 from rostra.model.members import Member
 from rostra.model.sessions import Session
 from rostra.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
 from rostra.v1.console_pb2_grpc import ConsoleServiceStub
 
@@ -78,9 +78,9 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
     async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
         meta, caller = await self._read(request.header, request.read, HEALTH)
         rows, problems = self._kept.of(caller, time.monotonic()), Problems()
-        async for service in in_slices(await rows.services()):
+        async for service in in_slices(await rows.services(), await begin_request()):
             problems.add_service(service)
-        async for node in in_slices(await rows.nodes()):
+        async for node in in_slices(await rows.nodes(), await begin_request()):
             problems.add_node(node)
         state = self._state
         overview = problems.overview(lambda node: [fold(service.name) for service in rows.services_on(fold(node))])
@@ -158,7 +158,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             raise BadRequest("a service is required", field="service")
         meta, caller = await self._read(request.header, request.read, (Topic(TopicKind.SERVICE, fold(request.service)),))
         history = ServiceHistory(self._state, request, caller, now_ms())
-        async for _ in in_slices(history.scan()):
+        async for _ in in_slices(history.scan(), await begin_request()):
             pass
         answer = history.answer()
         answer.meta.CopyFrom(meta)
@@ -182,7 +182,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             return caller.allows(Resource.SESSION, Level.READ, session.node)
 
         store, sees_key = self._state.store, self._lists_key(caller)
-        async for key in in_slices(store.keys.locks.between(b"", None)):
+        async for key in in_slices(store.keys.locks.between(b"", None), await begin_request()):
             if sees_key(key):
                 locks.add(store, key, sees_session)
         locked_since = self._state.changes.locked_since()
@@ -204,7 +204,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
 
     async def _changes(self, request: console_pb2.ListChangesRequest, caller: Caller) -> console_pb2.ListChangesResponse:
         changes = ChangeList(self._state.changes, request, caller, now_ms())
-        async for _ in in_slices(changes.scan()):
+        async for _ in in_slices(changes.scan(), await begin_request()):
             pass
         return changes.answer()
 
@@ -240,7 +240,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
 
 
 async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
-    async for row in in_slices(rows):
+    async for row in in_slices(rows, await begin_request()):
         selection.add(row)
     return selection.result()
 
@@ -249,7 +249,7 @@ async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple
     """The selected rows as messages, as many as fit into an answer."""
     messages: list[Any] = []
     size = 0
-    async for row in in_slices(selected.rows):
+    async for row in in_slices(selected.rows, await begin_request()):
         messages.append(convert(row))
         size += messages[-1].ByteSize()
         if size >= MAX_ANSWER_BYTES:

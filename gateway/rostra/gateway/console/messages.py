@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 
 Fields: TypeAlias = dict[str, Any]
 Converter: TypeAlias = Callable[[Any], Any]
@@ -25,7 +25,7 @@ async def answer_fields(answer: Message) -> Fields:
     for name, convert in _converters(answer.DESCRIPTOR):
         value = getattr(answer, name)
         if name == "rows":
-            fields[name] = [fields_of(row) async for row in in_slices(value)]
+            fields[name] = [fields_of(row) async for row in in_slices(value, await begin_request())]
         else:
             fields[name] = value if convert is None else convert(value)
     fields = {**fields.pop("summary", {}), **fields}

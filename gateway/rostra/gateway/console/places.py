@@ -24,7 +24,7 @@ from rostra.model.consistency import Consistency
 from rostra.model.coordinates import Coordinate
 from rostra.model.members import MemberStatus
 from rostra.model.topics import NODES
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 from rostra.views.reader import Reader
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
@@ -60,10 +60,10 @@ class Places:
         datacenter, caller = other_datacenter(request.parameters.get("dc"), self._settings.datacenter), request.rights.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
         nodes = (await reader.read(request.rights.see((NODES,)), Consistency.STALE)).views[0].values()
-        zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes)) if isinstance(node, Node)}
+        zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await begin_request()) if isinstance(node, Node)}
         rows = [
             _row(name, coordinate, states.get(name, ""), zones.get(name, ""))
-            async for name, coordinate in in_slices(sorted(coordinates.items(), key=lambda each: each[0]))
+            async for name, coordinate in in_slices(sorted(coordinates.items(), key=lambda each: each[0]), await begin_request())
             if caller.allows(Resource.NODE, Level.READ, name)
         ]
         hidden = hidden_from(request, node="")

@@ -17,7 +17,7 @@ from rostra.catalog.sorted_records import end_of_prefix
 from rostra.catalog.store import Store, fold
 from rostra.catalog.visibility import sees_service
 from rostra.model.addresses import host_port
-from rostra.rpc.time_slices import in_slices
+from rostra.rpc.time_slices import begin_request, in_slices
 
 MAX_KEYS: Final = 100_000
 """Of more keys, a search finds only those that begin with the text."""
@@ -29,7 +29,7 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
         keys = [key for key in store.instance_keys(service) if not node or key[0] == node]
     else:
         keys = [(node, fold(each.id)) for each in store.services_on(node)]
-    async for key in in_slices(keys):
+    async for key in in_slices(keys, await begin_request()):
         if service_id and key[1] != service_id:
             continue
         instance = store.instance(key)
@@ -39,12 +39,12 @@ async def instances(store: Store, caller: Caller, *, service: str, node: str, se
 
 async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows, sees_key: Callable[[bytes], bool]) -> list[Hit]:
     """The best hits among everything that the caller may see."""
-    async for service in in_slices(await rows.services()):
+    async for service in in_slices(await rows.services(), await begin_request()):
         finder.add_service(service)
-    async for node in in_slices(await rows.nodes()):
+    async for node in in_slices(await rows.nodes(), await begin_request()):
         finder.add_node(node)
     await _search_instances(finder, store, caller)
-    async for key in in_slices(_keys(store, finder.query)):
+    async for key in in_slices(_keys(store, finder.query), await begin_request()):
         name = key.decode(errors="replace")
         if finder.query in name.lower() and sees_key(key):
             finder.add(Hit(HitKind.KEY, name), (name.lower(),))
@@ -54,7 +54,7 @@ async def search(finder: Finder, store: Store, caller: Caller, rows: HealthRows,
 async def _search_instances(finder: Finder, store: Store, caller: Caller) -> None:
     """Looks at the IDs and addresses of the instances."""
     query = finder.query
-    async for key in in_slices(store.services.keys()):
+    async for key in in_slices(store.services.keys(), await begin_request()):
         service, node = store.services.get(key), store.nodes.get(key[0])
         if service is None or node is None:
             continue
