@@ -86,7 +86,7 @@ class Client:
                 ...
 
         If the holder dies, the lock is free after one to two times the ``ttl`` (at least 10 s) and the ``lock_delay``. Raises ``LockTaken``
-        if it is not free within ``wait``."""
+        if it is not free within ``wait``; a free lock is taken even with ``wait=0``."""
         from rostra.client.locks import Lock
 
         return Lock(self._http, key, value, ttl, lock_delay, wait)

@@ -1,7 +1,10 @@
 """Locks and elections: a key that only one session at a time can hold, as ``consul lock`` and Consul's Go client use it.
 
-One task for each held lock renews its session and watches its key. If it cannot renew the session for the ``ttl``, it takes the lock for
-lost; the cluster gives it to others only later. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
+While a lock is held, one task renews its session and another watches its key. The lock counts as lost one ``ttl`` after the last successful
+renewal was sent; the cluster gives it to others only later. https://developer.hashicorp.com/consul/docs/dynamic-app-config/sessions
+
+A caller that gives up first waits for the answer to a write that is on its way. Otherwise the release could overtake the acquire, and the
+end of the session would begin a lock delay.
 """
 
 from __future__ import annotations
@@ -10,25 +13,30 @@ import asyncio
 import math
 import os
 import random
+import time
 from collections.abc import Coroutine
 from contextlib import suppress
 from types import TracebackType
 from typing import Any, Final, Self
 
 from rostra.client.errors import ClientError, LockLost, LockTaken, NotFound, NotReachable, Refused
-from rostra.client.http import Http, path_of_key
+from rostra.client.http import Http, path_of, path_of_key
 from rostra.client.sessions import Sessions
 from rostra.client.values import Entry, duration
 
 FLAGS: Final = 0x2DDCCBC058A50C18
 """They mark the key, so that no other one is taken for a lock."""
 RETRY_S: Final = 1.0
-ANSWER_S: Final = 5.0
-"""For one request while a lock is taken, held or given back."""
+ANSWER_S: Final = 10.0
+"""For one request while a lock is taken, held or given back. Above the 7 s that an agent waits for a leader, so that the outcome of a write
+is known."""
 LOST_S: Final = 0.5
 """For the end of a session whose lock is lost: its holder must hear of it soon."""
 SHARE: Final = 3
-"""The session is renewed this often in a ``ttl``."""
+"""A read or a renewal waits for this part of the ``ttl``. A caller that waits for the lock renews its session as often."""
+RENEWALS: Final = 12
+"""The holder renews its session this often in a ``ttl``. An outage can begin just before a renewal and end just after a try, so the longest
+one that the lock survives is two of these intervals shorter than the ``ttl``."""
 
 
 class Lock:
@@ -47,17 +55,19 @@ class Lock:
         self._wait = wait
         self._process = 0
         self._session = ""
+        self._clock = time.monotonic
         self._renewed_at = 0.0
         self._index = 0
         self._entry: Entry | None = None
         self._is_over = asyncio.Event()
         self._was_lost = False
+        self._taking: asyncio.Task[None] | None = None
         self._holding: asyncio.Task[None] | None = None
         self._block: _Block | None = None
 
     @property
     def is_held(self) -> bool:
-        return self._holding is not None and not self._is_over.is_set() and self._process == os.getpid()
+        return self._holding is not None and not self._is_over.is_set() and self._process == os.getpid() and not self._is_overdue
 
     async def lost(self) -> None:
         """Returns when the lock is held no more: lost, or given back."""
@@ -68,6 +78,7 @@ class Lock:
             raise ClientError(f"{self.key}: this lock is in use: make another one")
         self._is_over.clear()
         self._was_lost = False
+        self._clock = asyncio.get_running_loop().time
         try:
             await self._acquire()
         except BaseException:
@@ -85,100 +96,148 @@ class Lock:
         assert self._block is not None
         self._holding.cancel()
         late, is_cancelled = await self._block.end(error)
-        await _finish(self._give_back())
+        await _finish(self._leave())
         if late is not None and is_cancelled:
             raise late
         if self._was_lost and not is_cancelled and (error is None or isinstance(error, asyncio.CancelledError)):
             raise LockLost(f"{self.key}: the lock was lost") from error
 
+    @property
+    def _is_overdue(self) -> bool:
+        """Whether the session may have ended. The tasks do not notice that while the event loop is blocked."""
+        return self._clock() >= self._renewed_at + self._ttl
+
+    @property
+    def _is_ours(self) -> bool:
+        """Whether the session held the key at the last read."""
+        return self._entry is not None and self._entry.session == self._session != ""
+
     async def _acquire(self) -> None:
-        """Returns when the session holds the lock."""
-        clock = asyncio.get_running_loop().time
-        end = math.inf if self._wait is None else clock() + self._wait
-        was_refused = False
+        """Returns when the session holds the lock. The first try is completed, however short the ``wait``."""
+        end = math.inf if self._wait is None else self._clock() + self._wait
         self._index = 0
+        # Waits for an agent with a leader. Unlike the write that follows, this read can be cancelled at once.
+        await self._http.ask("GET", path_of_key(self.key), accepted=(200, 404))
         while True:
             try:
-                await self._keep_session()
-                entry = self._entry = await self._read(min(self._ttl / SHARE, max(end - clock(), 0.001)))
-                if entry is not None and entry.session == self._session:
-                    self.fence = entry.index
+                if await self._try(end):
                     return
-                if entry is not None and entry.session:
-                    was_refused = False
-                elif await self._claim(entry, was_refused):
-                    continue  # the next read confirms it
-                else:
-                    was_refused = True
             except NotReachable:
-                if not self._session or clock() >= end:
+                if not self._session or self._clock() >= end:
                     raise
                 await self._pause()
             except Refused as error:
-                if not isinstance(error, NotFound) and "invalid session" not in str(error):
+                if not self._session or (not isinstance(error, NotFound) and "invalid session" not in str(error)):
                     raise
-                self._session = ""  # it ended while the agent was away
-            if clock() >= end:
+                self._session, self._index = "", 0  # it ended while the agent was away
+            if self._clock() >= end:
                 raise LockTaken(f"{self.key}: somebody else holds the lock")
 
-    async def _claim(self, entry: Entry | None, was_refused: bool) -> bool:
-        """Tries to take a lock that is free. If it was refused just before, its last holder died, and it is delayed for a time that Consul
-        does not tell."""
-        if entry is not None and entry.flags != FLAGS:
+    async def _try(self, end: float) -> bool:
+        """Waits for a change of the key, until ``end`` at most, and takes the lock if it is free. Returns whether the session holds it."""
+        if not self._session:
+            await self._take_step(self._create_session())
+        await self._renew_if_older(self._ttl / SHARE)
+        await self._read(min(self._ttl / SHARE, max(end - self._clock(), 0.001)))
+        if self._entry is None or not self._entry.session:
+            await self._take_step(self._claim())
+        if self._entry is None or not self._entry.session:  # its last holder died, and Consul does not tell how long the lock is delayed
+            self._index = 0
+            await asyncio.sleep(min(random.uniform(RETRY_S / 2, RETRY_S), end - self._clock()))
+        elif self._is_ours:
+            self.fence = self._entry.index
+            await self._renew_if_older(self._ttl / RENEWALS)  # the holder begins with a whole ttl, however long it has waited
+        return self._is_ours
+
+    async def _take_step(self, step: Coroutine[Any, Any, None]) -> None:
+        """Awaits a step that writes. It goes on if the caller is cancelled, and ``_give_back`` waits for it."""
+        self._taking = asyncio.create_task(step, name=f"lock {self.key}: write")
+        await asyncio.shield(self._taking)
+
+    async def _create_session(self) -> None:
+        self._renewed_at = self._clock()
+        self._session = await self._sessions.create(f"lock {self.key}", ttl=self._ttl, lock_delay=self._lock_delay)
+
+    async def _claim(self) -> None:
+        """Tries to take a lock that is free, and reads who has it."""
+        if self._entry is not None and self._entry.flags != FLAGS:
             raise ClientError(f"{self.key}: the key exists, and is no lock")
-        if was_refused:
-            await asyncio.sleep(random.uniform(RETRY_S / 2, RETRY_S))
         self._index = 0
-        return await self._put("acquire")
+        await self._put("acquire")
+        await self._read()
 
     async def _hold(self, block: _Block) -> None:
         """Returns when the lock is lost, or when that cannot be excluded."""
         with suppress(Exception):
-            while self._entry is not None and self._entry.session == self._session:
-                async with asyncio.timeout_at(self._renewed_at + self._ttl):
-                    try:
-                        await self._keep_session()
-                        self._entry = await self._read(self._ttl / SHARE)
-                    except NotFound:
-                        raise
-                    except ClientError:  # to be tried again until the time is over
-                        await self._pause()
+            async with asyncio.timeout_at(self._renewed_at + self._ttl) as deadline, asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._keep_session(deadline), name=f"lock {self.key}: session")
+                tasks.create_task(self._watch(), name=f"lock {self.key}: key")
         self._was_lost = True
         self._is_over.set()
         block.cancel()
 
-    async def _keep_session(self) -> None:
-        """Creates or renews the session, if it is time. Raises ``NotFound`` if it has ended."""
-        now = asyncio.get_running_loop().time()
-        if not self._session:
-            self._session = await self._sessions.create(f"lock {self.key}", ttl=self._ttl, lock_delay=self._lock_delay)
-        elif now - self._renewed_at >= self._ttl / SHARE:
-            await self._sessions.renew(self._session, timeout=self._ttl / SHARE)
-        else:
-            return
-        self._renewed_at = now
+    async def _keep_session(self, deadline: asyncio.Timeout) -> None:
+        """Moves the deadline on with each renewal. Raises ``NotFound`` when the session has ended."""
+        asked = self._renewed_at
+        while True:
+            await asyncio.sleep(asked + self._ttl / RENEWALS - self._clock())
+            asked = self._clock()
+            try:
+                await self._renew_if_older(0.0)
+            except NotFound:
+                raise
+            except ClientError:
+                pass  # to be tried again until the deadline
+            deadline.reschedule(self._renewed_at + self._ttl)
 
-    async def _read(self, wait: float) -> Entry | None:
-        """The key. After the first time, waits for a change of it."""
-        blocking = {"index": str(self._index), "wait": duration(wait)} if self._index else {}
+    async def _watch(self) -> None:
+        """Raises ``LockLost`` when the session no longer holds the key."""
+        while self._is_ours:
+            try:
+                await self._read(self._ttl / SHARE)
+            except ClientError:
+                await self._pause()
+        raise LockLost
+
+    async def _renew_if_older(self, age: float) -> None:
+        """Raises ``NotFound`` if the session has ended. The request is sent like a blocking query: once, and not behind other requests."""
+        asked = self._clock()
+        if asked - self._renewed_at >= age:
+            await self._http.ask("PUT", path_of("session", "renew", self._session), is_blocking=True, timeout=self._ttl / SHARE)
+            self._renewed_at = asked
+
+    async def _read(self, wait: float = 0.0) -> None:
+        """Reads the key. With a ``wait``, and after the first time, waits for a change of it."""
+        blocking = {"index": str(self._index), "wait": duration(wait)} if self._index and wait else {}
         query = {"consistent": "", **blocking}
         timeout = wait + ANSWER_S
         answer = await self._http.ask("GET", path_of_key(self.key), query, is_blocking=True, timeout=timeout, accepted=(200, 404))
         self._index = answer.index if answer.index >= self._index else 0
-        return next(iter(answer.each(Entry.from_json)), None)
+        self._entry = next(iter(answer.each(Entry.from_json)), None)
 
-    async def _put(self, action: str) -> bool:
+    async def _put(self, action: str) -> None:
         """Acquires or releases the key."""
         query = {action: self._session, "flags": str(FLAGS)}
-        return (await self._http.ask("PUT", path_of_key(self.key), query, self._value, timeout=ANSWER_S)).json() is True
+        await self._http.ask("PUT", path_of_key(self.key), query, self._value, timeout=ANSWER_S)
 
     async def _pause(self) -> None:
         self._index = 0
         await asyncio.sleep(random.uniform(RETRY_S / 4, RETRY_S / 2))
 
+    async def _leave(self) -> None:
+        """Gives the lock back after the block. If that has blocked the event loop for the ``ttl``, the key shows whether it was lost."""
+        if self._is_overdue and not self._was_lost:
+            self._entry = None
+            with suppress(ClientError):
+                await self._read()
+            self._was_lost = not self._is_ours
+        await self._give_back()
+
     async def _give_back(self) -> None:
         """Deletes the key, so that the next one has the lock at once, and ends the session. If the agent is away, the session ends by
         itself."""
+        if self._taking is not None:
+            await asyncio.gather(self._taking, return_exceptions=True)
         session, entry = self._session, self._entry
         with suppress(ClientError):
             if session and not self._was_lost:
@@ -189,7 +248,7 @@ class Lock:
             if session:
                 await self._sessions.end(session, timeout=LOST_S if self._was_lost else ANSWER_S)
         self._is_over.set()
-        self._session, self._entry, self._holding = "", None, None
+        self._session, self._entry, self._taking, self._holding = "", None, None, None
 
 
 class Election(Lock):
@@ -208,14 +267,15 @@ class _Block:
     def __init__(self) -> None:
         self._task = asyncio.current_task()
         self._others = self._task.cancelling() if self._task else 0
-        self._is_cancelled = False
+        self._is_cancelled = self._has_ended = False
 
     def cancel(self) -> None:
-        self._is_cancelled = self._task is not None and self._task.cancel()
+        self._is_cancelled = self._task is not None and not self._has_ended and self._task.cancel()
 
     async def end(self, error: BaseException | None) -> tuple[asyncio.CancelledError | None, bool]:
         """Takes the cancellation back. Returns it if it came only after the block had ended with this error, and whether others have
         cancelled the block too."""
+        self._has_ended = True
         if not self._is_cancelled or self._task is None:
             return None, isinstance(error, asyncio.CancelledError)
         late = None

@@ -35,6 +35,8 @@ log = logging.getLogger("rostra.client")
 SERVER: Final = "127.0.0.1:8502"
 PAUSE_MIN_S, PAUSE_MAX_S = 0.1, 2.0
 """Between two servers. It doubles with each failure."""
+ROUNDS: Final = 10
+"""While the catalog may still have the program, the pauses are short enough to try each server this often in a grace period."""
 PUNCTUAL: Final = 0.8
 """The part of the time until the next report is due after which it is sent."""
 LEAVE_S: Final = 2.0
@@ -184,19 +186,22 @@ class Registration:
             task.cancel()
 
     async def _run(self, servers: Sequence[Server]) -> None:
-        pause = PAUSE_MIN_S
+        clock, grace = asyncio.get_running_loop().time, self._wanted.grace
+        pause, hurry_until = PAUSE_MIN_S, 0.0
         for server in cycle(servers):
             try:
                 await self._stay(server)
                 return
             except ClientError as error:
                 if self._failure is None:
-                    pause = PAUSE_MIN_S
+                    pause, hurry_until = PAUSE_MIN_S, clock() + 2 * grace
                 if str(error) != str(self._failure):
                     log.warning("registration of %s is interrupted, trying again: %s", self.node, error)
                 self._failure = error
                 if isinstance(error, BadSetting | Forbidden) or (isinstance(error, Refused) and error.status == 400):
                     self._give_up(error)
+            if clock() < hurry_until:
+                pause = min(pause, grace / ROUNDS / len(servers))
             await asyncio.sleep(random.uniform(pause / 2, pause))
             pause = min(2 * pause, PAUSE_MAX_S)
 

@@ -18,6 +18,7 @@ from types import TracebackType
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from rostra.client import agent, catalog, client, health, keys, locks, sessions, stream
+from rostra.client.errors import ClientError
 from rostra.client.portal import run
 from rostra.client.values import Instance
 
@@ -150,7 +151,14 @@ class Lock(Part[locks.Lock]):
         return self._inner.is_held
 
     def __enter__(self) -> Self:
-        run(self._inner.__aenter__())
+        try:
+            run(self._inner.__aenter__())
+        except ClientError:
+            raise
+        except BaseException as error:  # an interrupt may come just after the lock was taken
+            if self.is_held:
+                self.__exit__(type(error), error, None)
+            raise
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:

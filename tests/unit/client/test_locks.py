@@ -70,7 +70,7 @@ async def test_a_short_loss_of_the_agent_does_no_harm(agent: SmallAgent, keeper:
     async with client.lock("a", ttl=10.0) as lock:
         await until(lambda: agent.requests[-1].query.get("index") == "6")
         agent.hang_up()
-        await until(lambda: len(agent.requests) >= 6)
+        await until(lambda: len(agent.requests) >= 7)
         assert lock.is_held
     assert keeper.holder == ""
 

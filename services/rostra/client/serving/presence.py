@@ -24,8 +24,6 @@ BEATS_PER_TTL: Final = 3
 """One may be lost, and one late."""
 LOOK_MIN_S, LOOK_MAX_S = 0.01, 1.0
 """Between two looks whether the server listens yet."""
-RETRY_S: Final = 1.0
-"""After an agent was away for as long as the client itself tried."""
 REQUEST_MAX_S: Final = 0.5
 """From a connection to its first request. uvicorn drops connections without one when it stops, and clients still come if other workers have
 the same port."""
@@ -104,9 +102,10 @@ class Presence:
 
     async def _stay(self, agent: Agent, service: Service) -> None:
         interval = self._registration.ttl / BEATS_PER_TTL
+        clock = asyncio.get_running_loop().time
         is_registered = False
         while True:
-            pause = interval
+            due = clock() + interval  # from the beginning of a try, so that one that takes long does not delay the next
             try:
                 if is_registered:
                     await self._check_application(interval)
@@ -119,15 +118,14 @@ class Presence:
                 self._complaint = ""
             except NotReachable as error:
                 self._complain(f"the agent does not answer; the application goes on without it: {error}")
-                pause = min(RETRY_S, interval)
             except ClientError as error:
                 if is_registered and isinstance(error, Refused):  # the agent has forgotten it, as after a start without its data
-                    is_registered, pause = False, 0
+                    is_registered, due = False, clock()
                 else:
                     self._complain(f"not registered: {error}")
             except TimeoutError:
                 self._complain("the event loop of the application is stuck: no heartbeat is sent")
-            await asyncio.sleep(pause)
+            await asyncio.sleep(due - clock())
 
     async def _go(self, agent: Agent, service: Service) -> None:
         wait = self._registration.wait
