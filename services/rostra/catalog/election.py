@@ -24,7 +24,9 @@ from rostra.model.topics import key_topic
 from rostra.rpc.stream_tasks import StreamTasks
 
 TRY_AGAIN_S: Final = 0.25
-"""Pause after a lock was refused although nobody holds it, or while the cluster has no leader."""
+"""Pause after a lock was refused although nobody holds it, or after a request failed."""
+RENEWALS: Final = 3
+"""In each time to live."""
 
 
 class Standing(Struct, frozen=True):
@@ -55,11 +57,14 @@ class Candidate:
         self._write = write
         self._renew = renew
         self._ttl_s = parse_duration(session.ttl)
-        self._safe_until = asyncio.get_running_loop().time() + self._ttl_s
+        self._safe_until = 0.0
+        """Set by the first renewal: it is not known when the leader began to count for the new session."""
+        self._locking: asyncio.Task[None] | None = None
+        """The write that is on its way. It outlives the stream, because ``end`` must come after it."""
         self._wake = asyncio.Event()
         self._ends_with: RostraError | None = None
         self._leaving = False
-        self._told_to_stop = False
+        self._may_act_as_leader = False
         self.ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         """Done when the session was ended, or could not be."""
 
@@ -84,21 +89,28 @@ class Candidate:
                 standing = self._standing()
                 if standing != told:
                     told = standing
+                    self._may_act_as_leader |= standing.leads
                     yield standing
                 if self._leaving:
-                    self._told_to_stop = True
+                    self._may_act_as_leader = False
                     if self._ends_with is not None:
                         raise self._ends_with
                     return
                 if self._session.id not in self._driver.state.store.sessions:
-                    raise Conflict(f"the session {self._session.id} ended")
-                await self._wait(await self._improve(standing))
+                    raise self._session_ended()
+                if self._locking is None and self._wants_to_lock():
+                    self._locking = asyncio.create_task(self._lock(), name="catalog: election, lock")
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(self._safe_until if standing.leads else None):
+                        await self._wake.wait()
 
     async def end(self) -> None:
-        """Ends the session. If the candidate was told that it does not lead, gives the lock back before, so that the next leader need not
-        wait for the lock delay. After a broken stream, the candidate may go on for a while as if it led."""
+        """Ends the session. Gives the lock back before, so that the next leader need not wait for the lock delay, unless the stream broke
+        after the candidate was told that it leads: it may go on for a while as if it led."""
         try:
-            if self._told_to_stop:
+            if self._locking is not None:
+                await self._locking
+            if not self._may_act_as_leader:
                 with contextlib.suppress(Conflict):  # it did not lead
                     await self._write(KeyOperation(KeyVerb.UNLOCK, self._key, session=self._session.id))
             await self._write(DestroySession(self._session.id))
@@ -112,49 +124,53 @@ class Candidate:
     def _record(self) -> KeyValue | None:
         return next(iter(get_keys(self._driver.state, [self._key]))).record
 
+    @property
+    def _is_safe(self) -> bool:
+        return asyncio.get_running_loop().time() < self._safe_until
+
+    def _session_ended(self) -> Conflict:
+        return Conflict(f"the session {self._session.id} ended")
+
     def _standing(self) -> Standing:
         record = self._record
         if record is None or not record.session:
             return Standing(leads=False)
         if record.session != self._session.id:
             return Standing(leads=False, leader_value=record.value)
-        leads = not self._leaving and asyncio.get_running_loop().time() < self._safe_until
+        leads = not self._leaving and self._is_safe
         return Standing(leads, record.lock_index if leads else 0, record.value)
 
-    async def _improve(self, standing: Standing) -> float | None:
-        """Tries to lock the key if it is free, and to write a new value if the candidate leads. Returns how long to wait for a change, or
-        None: as long as it takes."""
+    def _wants_to_lock(self) -> bool:
+        """Whether the key is free, or is the candidate's and has an old value."""
         record = self._record
-        held = record is not None and record.session == self._session.id
-        if held and record is not None and record.value == self._value:
-            return max(0.0, self._safe_until - asyncio.get_running_loop().time()) if standing.leads else None
-        if record is not None and record.session and not held:
-            return None
+        if record is None or not record.session:
+            return self._is_safe
+        return record.session == self._session.id and record.value != self._value
+
+    async def _lock(self) -> None:
+        """Runs beside ``run``, which must tell the end of the lead in time, however long a write takes."""
         try:
             await self._write(KeyOperation(KeyVerb.LOCK, self._key, self._value, session=self._session.id))
-        except RostraError:
-            return TRY_AGAIN_S  # a lock delay, another candidate was faster, or there is no leader
-        return 0.0
-
-    async def _wait(self, limit_s: float | None) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(limit_s):
-                await self._wake.wait()
+        except RostraError:  # a lock delay, another candidate was faster, or there is no leader
+            await asyncio.sleep(TRY_AGAIN_S)
+        self._locking = None
+        self._wake.set()
 
     async def _keep_session(self) -> None:
-        loop = asyncio.get_running_loop()
+        clock = asyncio.get_running_loop().time
         while True:
-            await asyncio.sleep(self._ttl_s / 3)
-            asked = loop.time()
+            asked = clock()
             try:
                 await self._renew(self._session.id)
-            except NotFound:
-                self._wake.set()
+            except NotFound:  # the state of this server may not show it yet
+                self.leave(self._session_ended())
                 return
             except RostraError:
-                continue
-            self._safe_until = asked + self._ttl_s
-            self._wake.set()
+                await asyncio.sleep(TRY_AGAIN_S)
+            else:
+                self._safe_until = asked + self._ttl_s
+                self._wake.set()
+                await asyncio.sleep(asked + self._ttl_s / RENEWALS - clock())
 
     async def _follow_key(self) -> None:
         while True:

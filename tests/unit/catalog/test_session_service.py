@@ -195,6 +195,27 @@ async def test_a_broken_stream_frees_the_key_after_the_lock_delay(ready: World) 
     assert "lock delay" in refused.reason
 
 
+async def test_a_stream_that_breaks_while_its_session_is_created_leaves_none(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    servicer, is_created, is_broken = ready.role.sessions_servicer, asyncio.Event(), asyncio.Event()
+    create = servicer._create
+
+    async def create_slowly(*arguments: Any) -> Any:
+        created = await create(*arguments)
+        is_created.set()
+        await is_broken.wait()
+        return created
+
+    async def requests() -> Any:
+        yield sessions_pb2.ElectRequest(key=b"leader", session=sessions_pb2.Session(node="a", ttl="1h"))
+
+    monkeypatch.setattr(servicer, "_create", create_slowly)
+    answer = asyncio.ensure_future(anext(servicer.Elect(requests(), None)))
+    await is_created.wait()
+    answer.cancel()
+    is_broken.set()
+    await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
+
+
 async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
     one = Candidacy(ready, b"one", session=in_session())
     answer = await one.start()
