@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import signal
+import socket
 import subprocess
-import time
+import sys
+import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, Self
 
-POLL_S: Final = 0.02
+GRACE_S: Final = 5.0
+"""From SIGTERM to SIGKILL."""
+GUARD: Final = os.path.join(os.path.dirname(__file__), "child_guard.py")
 SHELL: Final = "/bin/sh"
 
 
@@ -20,57 +25,78 @@ def command_line(arguments: Sequence[str], *, in_shell: bool) -> Sequence[str]:
 
 
 class Child:
-    """Starts the program in a process group of its own, so that signals reach all processes of it.
+    """Starts the program below a guard (``child_guard``), which ends it if this process dies. Raises ``OSError`` if it cannot be started.
 
-    If this process is in the foreground of a terminal, the program stays in its group: the programs of another one may not read from the
-    terminal, for example a password. There Ctrl-C reaches all of them anyway. Raises ``OSError`` if it cannot be started."""
+    The program has a process group of its own, unless this process is in the foreground of a terminal: another group could not read from
+    the terminal, and would not get Ctrl-C. ``stdin`` is as for ``subprocess.Popen``.
 
-    def __init__(self, command: Sequence[str], variables: Mapping[str, str], *, has_stdin: bool) -> None:
-        self._has_group = not _is_in_foreground()
-        self._process = subprocess.Popen(  # noqa: S603
-            command,
-            stdin=None if has_stdin else subprocess.DEVNULL,
-            env={**os.environ, **variables},
-            process_group=0 if self._has_group else None,
-        )
-        self.pid = self._process.pid
+    An exception within ``with`` ends the program. Otherwise, what the program has left running goes on."""
 
-    def wait(self, timeout_s: float | None = None) -> int | None:
-        """The exit code of the program, negative for a signal; ``None`` if it still runs. May be called in a thread."""
-        with suppress(subprocess.TimeoutExpired):
-            return self._process.wait(timeout_s)
-        return None
+    def __init__(self, command: Sequence[str], variables: Mapping[str, str], *, stdin: int | None) -> None:
+        self._group = os.getpgrp() if _is_in_foreground() else 0
+        self._code: int | None = None
+        self._waiting = threading.Lock()
+        self._socket, theirs = socket.socketpair()
+        self._lines = self._socket.makefile("rb")
+        try:
+            with theirs:
+                self._guard = subprocess.Popen(  # noqa: S603
+                    [sys.executable, "-I", "-S", GUARD, str(theirs.fileno()), str(self._group), str(GRACE_S), *command],
+                    bufsize=0,
+                    stdin=stdin,
+                    env={**os.environ, **variables},
+                    pass_fds=[theirs.fileno()],
+                    process_group=0,  # a signal to the group of this process must not kill the guard too
+                )
+            self.pid = int(self._lines.readline() or -errno.ECHILD)
+            if self.pid < 0:
+                self._guard.communicate()
+                raise OSError(-self.pid, os.strerror(-self.pid))
+        except BaseException:
+            self._close()
+            raise
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        if kind is None:
+            with suppress(ConnectionError):  # the guard has ended
+                self._socket.send(b".")
+        self.end()
+        self._close()
+
+    def feed(self, data: bytes) -> None:
+        """Writes the whole standard input of a program that was started with a pipe. The program need not read it."""
+        assert self._guard.stdin is not None, "the program was started with a pipe"
+        with self._guard.stdin as pipe, suppress(BrokenPipeError):
+            left = memoryview(data)
+            while left:
+                left = left[pipe.write(left) :]
+
+    def wait(self) -> int:
+        """The exit code of the program, negative for a signal. May be called in several threads."""
+        with self._waiting:
+            if self._code is None:
+                if not (line := self._lines.readline()):  # the guard was killed
+                    self.send(signal.SIGKILL)
+                self._code = int(line or -signal.SIGKILL)
+            return self._code
 
     def send(self, number: int) -> None:
-        """Sends a signal to what still runs, and may be signalled by this user."""
+        """Sends a signal to the program, and to its process group if it has one."""
         with suppress(ProcessLookupError, PermissionError):
-            if self._has_group:
-                os.killpg(self.pid, number)
-            else:
-                self._process.send_signal(number)
+            os.kill(self.pid if self._group else -self.pid, number)
 
-    def end(self, grace_s: float) -> bool:
-        """Asks the program to end and waits for all processes of it. Returns whether they have ended within the grace."""
-        self.send(signal.SIGTERM)
-        deadline = time.monotonic() + grace_s
-        while self._runs():
-            if time.monotonic() >= deadline:
-                return False
-            time.sleep(POLL_S)
-        return True
+    def end(self) -> bool:
+        """Ends the program and all that it started, and waits for that. Returns whether they have ended within GRACE_S, without SIGKILL."""
+        with suppress(OSError):  # the guard has ended
+            self._socket.shutdown(socket.SHUT_WR)
+        return self._guard.wait() == 0
 
-    def _runs(self) -> bool:
-        if self._process.poll() is None:
-            return True
-        if not self._has_group:
-            return False
-        with suppress(ChildProcessError):  # process 1 of a container is the parent of those left behind
-            os.waitpid(-self.pid, os.WNOHANG)
-        try:
-            os.killpg(self.pid, 0)
-        except (ProcessLookupError, PermissionError):
-            return False
-        return True
+    def _close(self) -> None:
+        self._lines.close()
+        self._socket.close()
 
 
 def _is_in_foreground() -> bool:

@@ -5,7 +5,7 @@ A ``Session`` is alive while it is renewed. A ``Mutex`` or a ``Semaphore`` is he
     store = KeyStore(api)
     session = Session.create(api, "nightly backup")
     lock = Mutex(store, "locks/backup", session.id)
-    lock.acquire()
+    lock.acquire(on_wait=lambda: print("taken, waiting"))
     ...                      # the work, while session.renew() is called every RENEW_S
     lock.release()
     lock.tidy_up()
@@ -18,18 +18,22 @@ from __future__ import annotations
 
 import json
 import posixpath
+import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar, Final, Self
 
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.key_store import KeyStore, KeyValue
+from rostra.cli.key_store import KeyStore, KeyValue, Written
 from rostra.errors import Conflict, RostraError
 
 TTL_S: Final = 15
 """Without a renewal, the session ends after one to two of these."""
-RENEW_S: Final = TTL_S / 2
+RENEW_S: Final = TTL_S / 6
+"""An outage can begin just before a renewal, so this time is missing from the longest outage that a lock survives."""
+ANSWER_S: Final = TTL_S / 3
+"""For a renewal. A connection that hangs leaves time for another one."""
 RETRY_S: Final = 1.0
 """Pause before what failed is tried again, and before a lock that is delayed for an unknown time."""
 WAIT: Final = {"wait": f"{TTL_S}s"}
@@ -52,7 +56,7 @@ class Session:
 
     def renew(self) -> None:
         """Raises ``Refused`` with the code 404 if the session has ended."""
-        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=RENEW_S)
+        self._api.ask("PUT", path_of("session", "renew", self.id), "renewing the session", timeout_s=ANSWER_S)
 
     def destroy(self) -> None:
         self._api.ask("PUT", path_of("session", "destroy", self.id), "ending the session")
@@ -63,19 +67,30 @@ class Lock(ABC):
 
     behavior: ClassVar[str]
     """That the session must have."""
+    key: str
 
     def __init__(self, store: KeyStore, session: str, retries: int = 3) -> None:
         self._store = store
         self._session = session
         self._retries = retries
+        self._claiming = threading.Lock()
+        self._is_given_up = False
+        self.was_held = False
 
     @abstractmethod
-    def acquire(self) -> None:
-        """Returns when the session holds the lock. Raises ``Conflict`` if the keys are used for something else."""
+    def acquire(self, on_wait: Callable[[], None]) -> None:
+        """Returns when the session holds the lock. Calls ``on_wait`` after each try that found it taken or delayed. Raises ``Conflict`` if
+        the keys are used for something else, or if ``release`` was called."""
 
-    @abstractmethod
     def release(self) -> None:
-        """Gives the lock back. Does nothing if the session does not hold it."""
+        """Gives the lock back, if the session holds it. If ``acquire`` runs in another thread, waits for its write that is on its way, and
+        allows no more: a lock that is taken after its release is delayed when the session ends."""
+        self._is_given_up = True
+        with self._claiming:
+            self._release()
+
+    @abstractmethod
+    def _release(self) -> None: ...
 
     @abstractmethod
     def tidy_up(self) -> bool:
@@ -90,6 +105,15 @@ class Lock(ABC):
         is_held, index = True, 0
         while is_held:
             is_held, index = self._is_held(index)
+
+    def _claim(self, key: str, value: bytes, query: Mapping[str, str]) -> Written:
+        """A write of ``acquire``."""
+        with self._claiming:
+            if self._is_given_up:
+                raise Conflict("the lock was given up")
+            written = self._store.put(key, value, query)
+            self.was_held |= written.is_done and key == self.key
+            return written
 
     def _read(self, key: str, index: int, query: Mapping[str, str]) -> tuple[int, list[KeyValue]]:
         for _ in range(self._retries):
@@ -112,7 +136,7 @@ class Mutex(Lock):
         super().__init__(store, session, retries)
         self.key = joined(prefix, ".lock")
 
-    def acquire(self) -> None:
+    def acquire(self, on_wait: Callable[[], None]) -> None:
         index = 0
         is_refused = False
         while True:
@@ -122,12 +146,14 @@ class Mutex(Lock):
                 raise Conflict("Existing key does not match lock use")
             if holder not in ("", self._session):
                 is_refused = False
+                on_wait()
                 continue
             if is_refused:  # free, and yet not to be had: its last holder has died, and the lock is delayed
                 time.sleep(RETRY_S)
-            written = self._store.put(self.key, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
+            written = self._claim(self.key, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
             if written.is_done:
                 return
+            on_wait()
             time.sleep(written.free_in_s)
             is_refused, index = not written.free_in_s, 0
 
@@ -135,7 +161,7 @@ class Mutex(Lock):
         index, records = self._read(self.key, index, {"consistent": ""})
         return bool(records) and records[0].session == self._session, index
 
-    def release(self) -> None:
+    def _release(self) -> None:
         self._store.put(self.key, b"", {"release": self._session, "flags": str(self.FLAGS)})
 
     def tidy_up(self) -> bool:
@@ -157,15 +183,16 @@ class Semaphore(Lock):
         self._contender = joined(prefix, session)
         self._limit = limit
 
-    def acquire(self) -> None:
+    def acquire(self, on_wait: Callable[[], None]) -> None:
         index = 0
-        self._store.put(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
+        self._claim(self._contender, b"", {"acquire": self._session, "flags": str(self.FLAGS)})
         while True:
             index, records = self._read(self._folder, index, {"recurse": "", **WAIT})
             lock, holders = self._living(records)
             if len(holders) >= self._limit:
+                on_wait()
                 continue
-            if self._write(lock, holders | {self._session}):
+            if self._claim(self.key, *self._change(lock, holders | {self._session})).is_done:
                 return
             index = 0  # somebody else was faster
 
@@ -173,11 +200,11 @@ class Semaphore(Lock):
         index, records = self._read(self._folder, index, {"recurse": "", "consistent": ""})
         return self._session in self._living(records)[1], index
 
-    def release(self) -> None:
+    def _release(self) -> None:
         while True:
             lock = self._store.get(self.key)
             holders = self._holders(lock)
-            if self._session not in holders or self._write(lock, holders - {self._session}):
+            if self._session not in holders or self._store.put(self.key, *self._change(lock, holders - {self._session})).is_done:
                 break
         self._store.delete(self._contender)
 
@@ -208,11 +235,10 @@ class Semaphore(Lock):
             raise Conflict(f"semaphore limit conflict (lock: {limit}, local: {self._limit})")
         return holders
 
-    def _write(self, lock: KeyValue | None, holders: set[str]) -> bool:
-        """Writes the holders, unless somebody else has changed the key since it was read."""
+    def _change(self, lock: KeyValue | None, holders: set[str]) -> tuple[bytes, Mapping[str, str]]:
+        """The value and the query that write the holders, unless somebody else has changed the key since it was read."""
         value = json.dumps({"Limit": self._limit, "Holders": dict.fromkeys(sorted(holders), True)}, separators=(",", ":"))
-        query = {"cas": str(lock.modify_index if lock else 0), "flags": str(self.FLAGS)}
-        return self._store.put(self.key, value.encode(), query).is_done
+        return value.encode(), {"cas": str(lock.modify_index if lock else 0), "flags": str(self.FLAGS)}
 
 
 def joined(prefix: str, name: str) -> str:

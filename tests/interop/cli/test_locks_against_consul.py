@@ -112,7 +112,8 @@ def test_the_program_is_ended_in_the_same_way(
     theirs = end("consul", f"{tmp_path.name}/consul")
     while theirs[1].endswith("process\n"):  # it signals the program once more, which may have ended by then
         theirs = end("consul", f"{tmp_path.name}/{secrets.token_hex(4)}")
-    assert end("rostra", f"{tmp_path.name}/rostra") == theirs
+    assert theirs[2] == 0  # also for half a job
+    assert end("rostra", f"{tmp_path.name}/rostra") == (*theirs[:2], 0 if event is None else 2)
 
 
 def test_ctrl_c_lets_the_program_clean_up(server: str, start: Start) -> None:

@@ -23,12 +23,14 @@ from .conftest import Rostra, Server
 
 
 class Agent:
-    """Has one lock and gives it to everybody. ``renewals`` are the statuses of the answers to them; after the last, none is answered."""
+    """Has one lock and gives it to everybody. ``renewals`` are the statuses of the answers to them once the lock is watched; after the
+    last, none is answered."""
 
     def __init__(self) -> None:
         self.renewals: list[int] = []
         self.delays: list[str] = []
         self.asked: list[str] = []
+        self.is_watched = False
         self.is_over = threading.Event()
 
     def handler(self) -> type[http.server.BaseHTTPRequestHandler]:
@@ -40,6 +42,8 @@ class Agent:
                 agent.asked.append(f"PUT {path}")
                 if path == "/v1/session/create":
                     self.answer({"ID": "mine"})
+                elif "/renew/" in path and not agent.is_watched:
+                    self.answer([])
                 elif "/renew/" in path:
                     if not agent.renewals:
                         agent.is_over.wait(30)
@@ -53,6 +57,7 @@ class Agent:
                 if "index" in parse_qs(parts.query):
                     agent.is_over.wait(30)
                 is_held = "consistent" in parts.query
+                agent.is_watched |= is_held
                 record = {"Key": "l/.lock", "Flags": Mutex.FLAGS, "Value": None, "LockIndex": 1, "CreateIndex": 1, "ModifyIndex": 5}
                 self.answer({} if "self" in self.path else [{**record, **({"Session": "mine"} if is_held else {})}])
 
@@ -119,7 +124,8 @@ def test_the_program_ends_when_the_session_has(run: Rostra, fragile: Agent) -> N
 
 def test_a_lock_that_is_delayed_is_tried_again_when_the_agent_says(run: Rostra, fragile: Agent, monkeypatch: pytest.MonkeyPatch) -> None:
     slept: list[float] = []
-    monkeypatch.setattr(lock_recipe.time, "sleep", slept.append)
+    earlier, sleep = set(threading.enumerate()), time.sleep  # threads of the commands of other tests may still run
+    monkeypatch.setattr(lock_recipe.time, "sleep", lambda pause: (sleep if threading.current_thread() in earlier else slept.append)(pause))
     fragile.renewals = [200] * 1000
     fragile.delays = ["4.2", "0.5"]
     assert run("lock", "l", "true").code == exits.OK

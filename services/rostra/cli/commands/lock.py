@@ -7,17 +7,18 @@ watches it, one renews the session, one waits for the program.
 from __future__ import annotations
 
 import signal
+import subprocess
 import threading
 import time
 from argparse import Namespace
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from enum import Enum, auto
 from queue import Empty, SimpleQueue
-from typing import Final
+from typing import Final, Self
 
 from rostra.cli import exits
-from rostra.cli.child import Child, command_line
+from rostra.cli.child import GRACE_S, Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.key_store import KeyStore
@@ -25,15 +26,15 @@ from rostra.cli.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semapho
 from rostra.cli.output import complain
 from rostra.errors import BadRequest, RostraError, Unavailable
 
-GRACE_S: Final = 5.0
-"""From SIGTERM to SIGKILL."""
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
 PASSED_ON: Final = (signal.SIGUSR1, signal.SIGUSR2)
-KILL_LIMIT_S: Final = 1.0
-"""Wait for a killed program. It ends at once unless it belongs to another user, or hangs in the kernel."""
+SAME_S: Final = 1.0
+"""Signals within this time count as one: ``timeout`` and service managers signal both a process and its group."""
 
 
 class Event(Enum):
+    TAKEN = auto()
+    """A try found the lock taken, or delayed."""
     HELD = auto()
     LOST = auto()
     ENDED = auto()
@@ -53,20 +54,18 @@ def run(arguments: Sequence[str]) -> int:
     api.get("/v1/agent/self", "querying Consul agent", dict)
     events: Events = SimpleQueue()
     say: Say = _say if options.verbose else lambda _: None
-    with _signals(events):
+    with Signals(events) as signals:
+        asked = time.monotonic()
         session, lock = _set_up(api, options, say)
-        renewal = Renewal(session, events)
-        _in_thread(_hold, lock, events)
-        refusal = _refusal(events, options.timeout)
-        code = exits.OK if refusal else _run(options, events, renewal, say)
-    # From here on, one more signal ends this process at once: an agent that hangs is not waited for. The session ends by itself.
-    if refusal:
-        with suppress(RostraError):
-            lock.release()  # it may have been acquired in this moment
-        with suppress(RostraError):
-            session.destroy()
-        raise Unavailable(refusal)
-    return _give_back(lock, session, say) or code
+        renewal = Renewal(session, asked, events)
+        _in_thread(_hold, lock, renewal, events)
+        if refusal := _refusal(events, options.timeout):
+            signals.allow_exit()
+            _give_up(lock, session)
+            raise Unavailable(refusal)
+        code = _run(options, events, renewal, signals, say)
+        signals.allow_exit()
+        return _give_back(lock, session, say) or code
 
 
 def _options(arguments: Sequence[str]) -> Namespace:
@@ -74,22 +73,27 @@ def _options(arguments: Sequence[str]) -> Namespace:
         "lock",
         """
         Waits for a lock, then runs a program, and gives the lock back when the program ends. The
-        lock is made of keys that begin with PREFIX. If it is lost, the program gets SIGTERM, and
-        SIGKILL after 5 seconds. SIGINT and SIGTERM end the program and give the lock back.
+        lock is made of keys that begin with PREFIX. If it is lost, the program and all that it
+        started get SIGTERM, and SIGKILL after 5 seconds. The same happens if this command is killed.
+        SIGINT and SIGTERM end them in that way too, and give the lock back.
 
             rostra lock locks/backup ./backup.sh
+
+        The exit code is 1 if the lock could not be taken or given back, and otherwise 0, also after
+        SIGINT or SIGTERM ended the program. Only with -child-exit-code, it is 2 if the program failed,
+        could not be started, or was ended because the lock was lost.
         """,
         arguments="PREFIX PROGRAM [ARGUMENT...]",
         ends_at_arguments=True,
     )
     add_server_flags(parser)
-    parser.switch("child-exit-code", "Exit with 2 if the program fails.")
+    parser.switch("child-exit-code", "Exit with 2 if the program fails, or the lock is lost while it runs.")
     parser.number("monitor-retry", "How often a read of the lock may fail in a row, a second apart, before it counts as lost.", default=3)
     parser.number("n", "How many may hold the lock at once. All of them must give the same number.", default=1)
     parser.value("name", "The name of the session; made of the program and the prefix by default.", metavar="name")
     parser.switch("pass-stdin", "Give this command's standard input to the program.")
     parser.switch("shell", "Run the program in a shell (that of the variable SHELL, else /bin/sh).", default=True)
-    parser.duration("timeout", "How long to wait for the lock, as in 30s; without it, for ever.")
+    parser.duration("timeout", "How long to wait for another holder, as in 30s; without it, for ever. A free lock is always taken.")
     parser.duration("try", "The old name of -timeout.")
     parser.switch("verbose", "Tell each step.")
     options = parser.parse(arguments)
@@ -111,21 +115,37 @@ def _say(text: str) -> None:
         print(text, flush=True)
 
 
-@contextmanager
-def _signals(events: Events) -> Iterator[None]:
-    """Signals become events. What ``nohup`` has switched off stays so."""
-    handlers = {
-        **{number: lambda *_: events.put(Event.STOP) for number in ENDING},
-        **{number: lambda number, _: events.put(number) for number in PASSED_ON},
-    }
-    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
-        del handlers[signal.SIGHUP]
-    before = {number: signal.signal(number, handler) for number, handler in handlers.items()}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
+class Signals:
+    """Within ``with``, signals become events. What ``nohup`` has switched off stays so."""
+
+    def __init__(self, events: Events) -> None:
+        self._events = events
+        self._may_exit = False
+        self.stopped_at: float | None = None
+        """When the first signal asked for the end."""
+
+    def __enter__(self) -> Self:
+        numbers = [number for number in ENDING + PASSED_ON if number != signal.SIGHUP or signal.getsignal(number) != signal.SIG_IGN]
+        self._before = {number: signal.signal(number, self._handle) for number in numbers}
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for number, handler in self._before.items():
             signal.signal(number, handler)
+
+    def allow_exit(self) -> None:
+        """From now on, a second signal ends this process at once: an agent that hangs is not waited for. The session ends by itself."""
+        self._may_exit = True
+
+    def _handle(self, number: int, _: object) -> None:
+        if number in PASSED_ON:
+            self._events.put(number)
+        elif self.stopped_at is None:
+            self.stopped_at = time.monotonic()
+            self._events.put(Event.STOP)
+        elif self._may_exit and time.monotonic() > self.stopped_at + SAME_S:
+            self.__exit__()
+            signal.raise_signal(number)
 
 
 def _in_thread(work: Callable[..., None], *arguments: object) -> None:
@@ -152,32 +172,42 @@ def _set_up(api: Api, options: Namespace, say: Say) -> tuple[Session, Lock]:
 
 
 class Renewal:
-    """Renews the session in a thread. Until ``safe_until``, which each success moves on, nobody else can have the lock."""
+    """Renews the session in a thread. Until ``safe_until``, which each success moves on, nobody else can have the lock. ``asked`` is when
+    the session was asked for."""
 
-    def __init__(self, session: Session, events: Events) -> None:
-        self.safe_until = time.monotonic() + TTL_S
-        _in_thread(self._renew, session, events)
+    def __init__(self, session: Session, asked: float, events: Events) -> None:
+        self._session = session
+        self.safe_until = asked + TTL_S
+        _in_thread(self._keep, asked, events)
 
-    def _renew(self, session: Session, events: Events) -> None:
+    def catch_up(self) -> None:
+        """Renews the session if that is overdue, as after an outage."""
+        if self.safe_until - time.monotonic() < TTL_S - RENEW_S:
+            self._renew()
+
+    def _renew(self) -> None:
+        asked = time.monotonic()
+        self._session.renew()
+        self.safe_until = max(self.safe_until, asked + TTL_S)
+
+    def _keep(self, asked: float, events: Events) -> None:
         pause_s = RENEW_S
         while True:
-            time.sleep(pause_s)
-            asked = time.monotonic()
+            time.sleep(max(0.0, asked + pause_s - time.monotonic()))
+            asked, pause_s = time.monotonic(), RENEW_S
             try:
-                session.renew()
+                self._renew()
             except RostraError as error:
                 if isinstance(error, Refused) and error.code == NOT_FOUND:
                     events.put(Event.LOST)
                     return
                 pause_s = RETRY_S
-            else:
-                self.safe_until = asked + TTL_S
-                pause_s = RENEW_S
 
 
-def _hold(lock: Lock, events: Events) -> None:
+def _hold(lock: Lock, renewal: Renewal, events: Events) -> None:
     try:
-        lock.acquire()
+        lock.acquire(on_wait=lambda: events.put(Event.TAKEN))
+        renewal.catch_up()
         events.put(Event.HELD)
         lock.wait_until_lost()
         events.put(Event.LOST)
@@ -186,13 +216,16 @@ def _hold(lock: Lock, events: Events) -> None:
 
 
 def _refusal(events: Events, timeout_s: float) -> str:
-    """Waits for the lock. Returns why it cannot be had, or nothing."""
+    """Waits for the lock. Returns why it cannot be had, or nothing. The timeout applies only after a try has found the lock taken."""
     deadline = time.monotonic() + timeout_s
+    is_limited = False
     while True:
         try:
-            event = events.get(timeout=max(0.0, deadline - time.monotonic()) if timeout_s else None)
+            event = events.get(timeout=max(0.0, deadline - time.monotonic()) if is_limited else None)
         except Empty:
             event = Event.STOP
+        if event is Event.TAKEN:
+            is_limited = timeout_s > 0
         if event is Event.HELD:
             return ""
         if event is Event.LOST:
@@ -203,31 +236,34 @@ def _refusal(events: Events, timeout_s: float) -> str:
             return f"Lock acquisition failed: {event}"
 
 
-def _run(options: Namespace, events: Events, renewal: Renewal, say: Say) -> int:
+def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals, say: Say) -> int:
     """Runs the program until it ends or has to. Returns the exit code of this command."""
     say("Starting handler")
     command = command_line(options.arguments[1:], in_shell=options.shell)
     failed = exits.CHILD_FAILED if options.child_exit_code else exits.OK
     try:
-        child = Child(command, {"CONSUL_LOCK_HELD": "true"}, has_stdin=options.pass_stdin)
+        child = Child(command, {"CONSUL_LOCK_HELD": "true"}, stdin=None if options.pass_stdin else subprocess.DEVNULL)
     except OSError as error:
         say("Child terminated, releasing lock")
         complain(f"Error starting handler: {command[0]}: {(error.strerror or str(error)).lower()}")
         return failed
-    _in_thread(_report_end, child, events)
-    event = _last(child, events, renewal)
-    if event is Event.ENDED:
-        say("Child terminated, releasing lock")
-    else:
-        say("Lock lost, killing child" if event is Event.LOST else "Shutdown triggered, killing child")
-        _end(child, say)
-    code = child.wait(KILL_LIMIT_S)
-    if not code:
-        return exits.OK
-    complain(
-        f"Error running handler: {f'exit status {code}' if code > 0 else f'signal: {(signal.strsignal(-code) or str(-code)).lower()}'}"
-    )
-    return failed if event is Event.ENDED else exits.OK
+    with child:
+        _in_thread(_report_end, child, events)
+        event = _last(child, events, renewal)
+        if event is Event.ENDED and signals.stopped_at is not None:  # Ctrl-C reaches both, and the program was faster
+            event = Event.STOP
+        if event is Event.ENDED:
+            say("Child terminated, releasing lock")
+        else:
+            say("Lock lost, killing child" if event is Event.LOST else "Shutdown triggered, killing child")
+            _end(child, say)
+        code = child.wait()
+    if code:
+        how = f"exit status {code}" if code > 0 else f"signal: {(signal.strsignal(-code) or str(-code)).lower()}"
+        complain(f"Error running handler: {how}")
+    elif event is Event.LOST:
+        complain("Error running handler: it was ended because the lock was lost")
+    return failed if event is Event.LOST or (event is Event.ENDED and code) else exits.OK
 
 
 def _report_end(child: Child, events: Events) -> None:
@@ -253,12 +289,21 @@ def _last(child: Child, events: Events, renewal: Renewal) -> Event:
 
 def _end(child: Child, say: Say) -> None:
     say(f"Terminating child pid {child.pid}")
-    if child.end(GRACE_S):
+    if child.end():
         say("Child terminated")
         return
     say(f"Child did not exit after grace period of {GRACE_S:g}s")
     say(f"Killing child pid {child.pid}")
-    child.send(signal.SIGKILL)
+
+
+def _give_up(lock: Lock, session: Session) -> None:
+    """Leaves nothing of a wait. The lock may have been acquired in this moment."""
+    with suppress(RostraError):
+        lock.release()
+        if lock.was_held:
+            lock.tidy_up()
+    with suppress(RostraError):
+        session.destroy()
 
 
 def _give_back(lock: Lock, session: Session, say: Say) -> int:

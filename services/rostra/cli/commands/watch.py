@@ -7,14 +7,14 @@ input, and ``CONSUL_INDEX`` in its environment.
 from __future__ import annotations
 
 import json
-import os
+import signal
 import subprocess
 import time
 from collections.abc import Sequence
 from typing import Any, Final
 
 from rostra.cli import exits
-from rostra.cli.child import command_line
+from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json
@@ -30,7 +30,8 @@ def run(arguments: Sequence[str]) -> int:
     parser = Parser(
         "watch",
         "Shows nodes, services, checks or keys as they are now, or the last events. With a program, runs it with them as JSON on its "
-        "standard input, now and whenever they change, until Ctrl-C. Of events, the program gets only the new ones after the first time.",
+        "standard input, now and whenever they change, until Ctrl-C or SIGTERM. These also end a program that is running, with all that it "
+        "started. Of events, the program gets only the new ones after the first time.",
         arguments="[PROGRAM [ARGUMENT...]]",
         ends_at_arguments=True,
     )
@@ -53,10 +54,14 @@ def run(arguments: Sequence[str]) -> int:
         answer = api.block(view[0], "querying Consul agent", 0, view[1], may_be_missing=True)
         print_json(next(kind.documents(iter([answer])))[1])
         return exits.OK
+    before = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGINT, signal.SIGTERM)}
     try:
         return _follow(kind.documents(_answers(api, options.type, view)), command_line(options.arguments, in_shell=options.shell))
     except KeyboardInterrupt:
         return exits.OK  # the way to end it
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 def _follow(documents: Documents, command: Sequence[str]) -> int:
@@ -86,12 +91,15 @@ def _answers(api: Api, kind: str, view: View) -> Documents:
 def _handle(command: Sequence[str], answer: Any, index: int) -> int:
     document = json.dumps(answer, separators=(",", ":"), ensure_ascii=False) + "\n"
     try:
-        done = subprocess.run(command, input=document.encode(), env={**os.environ, "CONSUL_INDEX": str(index)}, check=False)  # noqa: S603
+        child = Child(command, {"CONSUL_INDEX": str(index)}, stdin=subprocess.PIPE)
     except OSError as error:
         complain(f"Error starting handler: {command[0]}: {(error.strerror or str(error)).lower()}")
         return exits.FAILED
-    if done.returncode:
-        how = f"exit status {done.returncode}" if done.returncode > 0 else f"signal {-done.returncode}"
+    with child:
+        child.feed(document.encode())
+        code = child.wait()
+    if code:
+        how = f"exit status {code}" if code > 0 else f"signal {-code}"
         complain(f"Error executing handler: {how}")
         return exits.FAILED
     return exits.OK

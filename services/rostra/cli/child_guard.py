@@ -1,0 +1,150 @@
+"""The process between a command and its program. It ends the program with everything that it started, also if the command is killed.
+
+``child`` runs this file in an interpreter of its own: ``child_guard.py SOCKET GROUP GRACE PROGRAM [ARGUMENT...]``. It imports little,
+because each start of a program waits for it. GROUP is the process group for the program; 0 is a new one.
+
+The guard is a subreaper (prctl(2)): a process whose parent ends becomes its child. So even a daemon with a session of its own stays among
+its descendants. A process group would not do: processes can leave it, and on a terminal the program has none of its own.
+
+On the socket, the guard sends one number a line: the process ID of the program (or the negative ``errno`` if it cannot be started), and
+later its exit code. If the command sends a byte, the guard exits and leaves alone what still runs. If the command closes the socket, or
+dies, all descendants get SIGTERM, and SIGKILL after GRACE seconds. The guard exits with 1 if that was needed.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import select
+import signal
+import sys
+import time
+from contextlib import suppress
+
+POLL_S = 0.02
+KILL_LIMIT_S = 1.0
+"""Wait for killed processes. They end at once unless they belong to another user, or hang in the kernel."""
+FORWARDED = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2)
+"""To the command: a program that signals its parent means the command."""
+PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
+
+
+class Guard:
+    """Starts the program. Raises ``OSError`` if it cannot be started."""
+
+    def __init__(self, channel: int, group: int, program: list[str]) -> None:
+        self._channel = channel
+        self._command = os.getppid()
+        self._group = group
+        self._woken, wake = os.pipe()
+        os.set_blocking(wake, False)
+        signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
+        signal.signal(signal.SIGCHLD, lambda *_: None)
+        _prctl(PR_SET_CHILD_SUBREAPER, 1)
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, FORWARDED)
+        self._program = _start(program, group, mask)
+        for number in FORWARDED:  # only now, so that the program ignores what the command ignores
+            signal.signal(number, self._forward)
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+        os.closerange(0, 2)  # the other end of a pipe must notice when the program closes it
+        _tell(channel, self._program)
+
+    def run(self, grace_s: float) -> int:
+        """Returns the exit code of the guard."""
+        while self._channel not in select.select([self._channel, self._woken], [], [])[0]:
+            os.read(self._woken, 4096)
+            self._reap()
+        with suppress(ConnectionError):
+            if os.read(self._channel, 1):
+                return 0
+        self._send(signal.SIGTERM)
+        self._send(signal.SIGCONT)
+        kill_at = time.monotonic() + grace_s
+        is_killed = False
+        while self._reap() and time.monotonic() < kill_at + KILL_LIMIT_S:
+            if is_killed := time.monotonic() >= kill_at:
+                self._send(signal.SIGKILL)  # again and again: a process may fork between the search and the signal
+            time.sleep(POLL_S)
+        return int(is_killed)
+
+    def _reap(self) -> bool:
+        """Collects the children that have ended. Returns whether any are left."""
+        with suppress(ChildProcessError):
+            while (ended := os.waitpid(-1, os.WNOHANG))[0]:
+                if ended[0] == self._program:
+                    _tell(self._channel, os.waitstatus_to_exitcode(ended[1]))
+            return True
+        return False
+
+    def _send(self, number: int) -> None:
+        """Signals each descendant once. Parents come first, so that a script does not go on with its next line."""
+        found = _descendants() or [(self._program, self._group or self._program)]
+        others = [process for process, group in found if group != self._program]
+        for target in (-self._program, *others):
+            with suppress(ProcessLookupError, PermissionError):
+                os.kill(target, number)
+
+    def _forward(self, number: int, _: object) -> None:
+        if os.getppid() == self._command:
+            os.kill(self._command, number)
+
+
+def _start(program: list[str], group: int, mask: set[int | signal.Signals]) -> int:
+    """The process ID of the program. The pipe is closed by a successful exec, and otherwise carries the ``errno``."""
+    reader, writer = os.pipe()
+    if not (process := os.fork()):
+        try:
+            os.setpgid(0, group)
+            _prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # in case the guard is killed together with the command
+            for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores them
+                signal.signal(number, signal.SIG_DFL)
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            os.execvp(program[0] or "/", program)  # noqa: S606
+        except OSError as error:
+            _tell(writer, error.errno or 1)
+        finally:
+            os._exit(1)
+    os.close(writer)
+    if failure := os.read(reader, 16):
+        raise OSError(int(failure), "")
+    return process
+
+
+def _descendants() -> list[tuple[int, int]]:
+    """The ID and the process group of each, parents before their children (proc(5)). Empty without a /proc of this namespace."""
+    if os.path.realpath("/proc/self") != f"/proc/{os.getpid()}":
+        return []
+    children: dict[int, list[tuple[int, int]]] = {}
+    for name in filter(str.isdecimal, os.listdir("/proc")):
+        with suppress(OSError, ValueError), open(f"/proc/{name}/stat", "rb") as file:
+            _, parent, group, *_ = file.read().rpartition(b")")[2].split()
+            children.setdefault(int(parent), []).append((int(name), int(group)))
+    found = children.pop(os.getpid(), [])
+    for process, _ in found:
+        found.extend(children.pop(process, ()))
+    return found
+
+
+def _prctl(option: int, value: int) -> None:
+    with suppress(AttributeError):  # not Linux: only the process group of the program is ended
+        ctypes.CDLL(None).prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0)))
+
+
+def _tell(channel: int, number: int) -> None:
+    with suppress(ConnectionError):
+        os.write(channel, b"%d\n" % number)
+
+
+def main(channel_text: str, group: str, grace: str, *program: str) -> int:
+    channel = int(channel_text)
+    os.set_inheritable(channel, False)
+    try:
+        guard = Guard(channel, int(group), list(program))
+    except OSError as error:
+        _tell(channel, -(error.errno or 1))
+        return 0
+    return guard.run(float(grace))
+
+
+if __name__ == "__main__":
+    os._exit(main(*sys.argv[1:]))
