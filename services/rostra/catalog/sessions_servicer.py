@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Sequence
+from contextlib import aclosing, suppress
 from typing import Any, Final
 
 from grpc import aio
@@ -114,7 +114,12 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
             raise BadRequest("Missing key name", field="key")
         lock = KeyOperation(KeyVerb.LOCK, first.key)
         await self._writes.check(lock, first.header)
-        session, _ = await self._create(self._session_for(first), first.header)
+        creation = asyncio.ensure_future(self._create(self._session_for(first), first.header))
+        try:
+            session, _ = await asyncio.shield(creation)
+        except asyncio.CancelledError:
+            self._end_later(self._destroy(creation))
+            raise
         candidate = Candidate(self._driver, session, first.key, first.value, write=self._commands.write, renew=self._renew_and_catch_up)
         self._candidates.add(candidate)
         try:
@@ -130,11 +135,19 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
                         leader_value=standing.leader_value,
                     )
         finally:
-            # A task of its own, because this one may be cancelled.
-            ending = asyncio.get_running_loop().create_task(candidate.end(), name="catalog: end of a candidate")
-            self._endings.add(ending)
-            ending.add_done_callback(self._endings.discard)
+            self._end_later(candidate.end())
             self._candidates.discard(candidate)
+
+    def _end_later(self, work: Coroutine[Any, Any, None]) -> None:
+        """In a task of its own, because that of the stream may be cancelled."""
+        ending = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
+        self._endings.add(ending)
+        ending.add_done_callback(self._endings.discard)
+
+    async def _destroy(self, creation: Awaitable[tuple[Session, int]]) -> None:
+        """Ends the session of a stream that was closed while the session was created."""
+        with suppress(RostraError):
+            await self._commands.write(DestroySession((await creation)[0].id))
 
     async def _end_without_right(self, candidate: Candidate, commands: Sequence[Command]) -> None:
         """Ends the candidate when its token is deleted, or may no longer propose the commands."""

@@ -234,6 +234,7 @@ async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: Wor
     assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
     assert time.monotonic() - started >= 0.3
     ready.consensus.lead(2, here=True)
+    ready.consensus.answer_rounds()  # a renewal may have asked in the moment when the leader was lost
     await one.until(lambda answer: answer.leads)
     one.call.cancel()
 
