@@ -129,6 +129,8 @@ def test_without_a_program_it_shows_the_view_and_ends(rostra: Rostra, agent: Fak
     [
         ("-type=services", "/v1/catalog/services", {}),
         ("-type=service -service=a/b", "/v1/health/service/a%2Fb", {}),
+        ("-type=service -service=a -passingonly true", "/v1/health/service/a", {"passing": ["1"]}),
+        ("-type=service -service=a -passingonly false", "/v1/health/service/a", {}),
         ("-type=service -service=a -passingonly=true -tag=x -tag=y", "/v1/health/service/a", {"passing": ["1"], "tag": ["x", "y"]}),
         ("-type=checks", "/v1/health/state/any", {}),
         ("-type=checks -state=critical", "/v1/health/state/critical", {}),

@@ -39,7 +39,7 @@ def run(arguments: Sequence[str]) -> int:
     parser.value("type", f"What to watch: {', '.join(TYPES)}.", metavar="type")
     parser.value("service", "The service to watch; for the type service, and for checks.", metavar="name")
     parser.values("tag", "Only instances with this tag; may be repeated. For the type service.", metavar="tag")
-    parser.switch("passingonly", "Only instances all of whose checks pass. For the type service.")
+    parser.switch("passingonly", "Only instances all of whose checks pass. For the type service.", takes_word=True)
     parser.value("state", "Only checks in this state: any, passing, warning or critical. For the type checks.", metavar="state")
     parser.value("key", "The key to watch. For the type key.", metavar="key")
     parser.value("prefix", "The beginning of the keys to watch. For the type keyprefix.", metavar="text")
