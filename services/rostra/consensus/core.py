@@ -448,7 +448,7 @@ class Core:
         self.cluster_id = configuration.cluster_id
         self.term = 1
         entry = Entry(1, 1, int(EntryKind.CONFIGURATION), 0, configuration.encode())
-        self.log.append([entry], size_of([entry]))
+        self.log.append([entry])
         self._use_configuration(1, configuration)
         if configuration.voters == {self.id}:
             self._election_at = -math.inf  # an empty store has made no promise, so the election can start at once
@@ -904,7 +904,7 @@ class Core:
                 self.history.truncate(conflict)
                 self._emit(events.LogTruncated(conflict, self.term))
             entries = entries[conflict - entries[0].index :]
-        self.log.append(entries, size_of(entries))
+        self.log.append(entries)
         for index, configuration in configurations:
             if index >= entries[0].index:
                 self._use_configuration(index, configuration)
@@ -960,7 +960,7 @@ class Core:
 
     def _append(self, entries: Sequence[Entry]) -> None:
         size = size_of(entries)
-        self.log.append(entries, size)
+        self.log.append(entries)
         self._uncommitted.append((entries[-1].index, size))
         self._uncommitted_bytes += size
 

@@ -141,26 +141,33 @@ class LmdbStore:
     # -- reading -----------------------------------------------------------------------------------------------------
 
     def recover(self) -> Recovered:
-        with self._environment.begin(db=self._meta) as transaction:
+        # With buffers, the length of a value is known without reading it.
+        with self._environment.begin(db=self._meta, buffers=True) as transaction:
             base_index, base_term, base_time_ns = _BASE.unpack(self._get(transaction, b"base"))
-            state = transaction.get(b"hard_state")
-            snapshot = transaction.get(b"snapshot")
+            state = bytes(transaction.get(b"hard_state", b""))
+            snapshot = bytes(transaction.get(b"snapshot", b""))
             with transaction.cursor(db=self._log) as cursor:
                 last_index = _KEY.unpack(cursor.key())[0] if cursor.last() else base_index
                 self._deleted_to = _KEY.unpack(cursor.key())[0] - 1 if cursor.first() else base_index
+                values = cursor.iternext(keys=False) if cursor.set_range(_KEY.pack(base_index + 1)) else ()
+                lengths = [max(0, len(value) - _ENTRY.size - _CHECKSUM.size) for value in values]
             configurations = [
-                (_KEY.unpack(key)[0], _checked(key, value, "configuration")) for key, value in transaction.cursor(db=self._configurations)
+                (_KEY.unpack(key)[0], _checked(key, bytes(value), "configuration"))
+                for key, value in transaction.cursor(db=self._configurations)
             ]
+        if len(lengths) < last_index - base_index:
+            raise StorageDamaged(f"{self._folder}: an entry between {base_index} and {last_index} is missing from the log")
         self._base_index = base_index
         return Recovered(
             store_id=self._store_id,
-            hard_state=HardState() if state is None else _STATE_DECODER.decode(_checked(b"hard_state", state, "hard state")),
+            hard_state=HardState() if not state else _STATE_DECODER.decode(_checked(b"hard_state", state, "hard state")),
             base_index=base_index,
             base_term=base_term,
             base_time_ns=base_time_ns,
             last_index=max(last_index, base_index),
-            snapshot=None if snapshot is None else _SNAPSHOT_DECODER.decode(_checked(b"snapshot", snapshot, "snapshot")),
+            snapshot=None if not snapshot else _SNAPSHOT_DECODER.decode(_checked(b"snapshot", snapshot, "snapshot")),
             configurations=tuple((index, data) for index, data in configurations if index > base_index),
+            lengths=lengths,
         )
 
     def entries(self, low: int, high: int) -> list[Entry]:

@@ -7,12 +7,17 @@ Four marks move through the log::
 
 Entries count as stable when the write that holds them has completed, and nothing was cut from the log after that write was made. So an
 entry that was cut and then replaced is never confused with the old entry on disk.
+
+The size of every entry is in memory. So each limit in bytes is turned into an index before anything is read.
 """
 
 from __future__ import annotations
 
+from array import array
+from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Protocol
 
 from rostra.consensus.model import Entry, Recovered
@@ -45,22 +50,35 @@ class Log:
         self.last_index = max(recovered.last_index, recovered.base_index)
         self._cache_start = self.last_index + 1
         self._cache: list[Entry] = []
-        self._cache_size = 0
+        self._ends = array("Q", accumulate((length + ENTRY_OVERHEAD for length in recovered.lengths), initial=0))
+        """The running total of the sizes, at the base and after each entry."""
         self.last_term = recovered.base_term
         self.last_time_ns = recovered.base_time_ns
         if self.last_index > self.base_index:
             (last,) = reader.entries(self.last_index, self.last_index + 1)
             self.last_term, self.last_time_ns = last.term, last.time_ns
         self.stable_index = self.last_index
-        self.unstable_bytes = 0
         self._written_index = self.last_index
         self._cuts = 0
-        self._writes: deque[tuple[int, int, int, int]] = deque()
+        self._writes: deque[tuple[int, int, int]] = deque()
 
     @property
     def first_index(self) -> int:
         """The oldest entry that can still be read."""
         return self.base_index + 1
+
+    @property
+    def unstable_bytes(self) -> int:
+        """The size of the entries that are not on disk yet."""
+        return self.bytes_after(self.stable_index)
+
+    def bytes_after(self, index: int) -> int:
+        """The size of the entries after a present entry, or after the base."""
+        return self._ends[-1] - self._ends[index - self.base_index]
+
+    def index_before(self, size: int, end: int) -> int:
+        """The lowest index, from the base on, after which the entries up to ``end`` have at most ``size`` bytes."""
+        return self.base_index + bisect_left(self._ends, self._ends[end - self.base_index] - size)
 
     def term(self, index: int) -> int | None:
         """The term at ``index``; None if the entry is compacted or beyond the end. The base counts as present."""
@@ -100,33 +118,25 @@ class Log:
     def slice(self, low: int, high: int, *, max_bytes: int = 1 << 62, max_count: int = 1 << 30) -> list[Entry]:
         """Entries ``low <= index < high``, at least one, then as many as fit."""
         assert self.base_index < low < high <= self.last_index + 1, (self.base_index, low, high, self.last_index)
-        high = min(high, low + max_count)
+        beyond = self.base_index + bisect_right(self._ends, self._ends[low - 1 - self.base_index] + max_bytes)
+        high = min(high, low + max_count, max(beyond, low + 1))
         if low >= self._cache_start:
-            entries = self._cache[low - self._cache_start : high - self._cache_start]
-        else:
-            entries = self._reader.entries(low, min(high, self._cache_start))
-        size = 0
-        for count, entry in enumerate(entries):
-            size += len(entry.data) + ENTRY_OVERHEAD
-            if size > max_bytes and count:
-                return entries[:count]
-        return entries
+            return self._cache[low - self._cache_start : high - self._cache_start]
+        return self._reader.entries(low, min(high, self._cache_start))
 
-    def append(self, entries: Sequence[Entry], size: int) -> None:
-        """Adds entries after the last one; ``size`` is their ``size_of``."""
+    def append(self, entries: Sequence[Entry]) -> None:
+        """Adds entries after the last one."""
         assert entries[0].index == self.last_index + 1
         self._cache.extend(entries)
+        self._ends.extend(accumulate([len(entry.data) + ENTRY_OVERHEAD for entry in entries], initial=self._ends.pop()))
         last = entries[-1]
         self.last_index, self.last_term, self.last_time_ns = last.index, last.term, last.time_ns
-        self._cache_size += size
-        self.unstable_bytes += size
 
     def append_stored(self, entries: Sequence[Entry]) -> None:
         """``append`` for entries that the store takes at once. It must have all earlier ones."""
         assert self.stable_index == self.last_index
-        self.append(entries, size_of(entries))
+        self.append(entries)
         self.stable_index = self._written_index = self.last_index
-        self.unstable_bytes = 0
         self._trim()
 
     def find_conflict(self, entries: Sequence[Entry]) -> int:
@@ -142,20 +152,17 @@ class Log:
         term = self.term(from_index - 1)
         assert term is not None
         if from_index >= self._cache_start:
-            dropped = self._cache[from_index - self._cache_start :]
             del self._cache[from_index - self._cache_start :]
-            self._cache_size -= size_of(dropped)
         else:
             self._cache.clear()
-            self._cache_start, self._cache_size = from_index, 0
+            self._cache_start = from_index
+        del self._ends[from_index - self.base_index :]
         self.last_time_ns = self.time_ns(from_index - 1)
         self.last_index, self.last_term = from_index - 1, term
         self.stable_index = min(self.stable_index, self.last_index)
         # The next write replaces every entry that is not known to be on disk, whatever the writes in progress still do.
         self._written_index = self.stable_index
         self._cuts += 1
-        start = max(self.stable_index + 1 - self._cache_start, 0)
-        self.unstable_bytes = size_of(self._cache[start:])
 
     def take_unwritten(self, number: int) -> Sequence[Entry]:
         """The entries that no write holds yet; write ``number`` will hold them. It replaces everything from the first one's index on."""
@@ -163,17 +170,16 @@ class Log:
             return ()
         entries = self._cache[self._written_index + 1 - self._cache_start :]
         self._written_index = self.last_index
-        self._writes.append((number, self._cuts, self.last_index, size_of(entries)))
+        self._writes.append((number, self._cuts, self.last_index))
         return entries
 
     def completed(self, number: int) -> bool:
         """Every write up to ``number`` is on disk. Returns True if the stable index moved."""
         before = self.stable_index
         while self._writes and self._writes[0][0] <= number:
-            _, cuts, last_index, size = self._writes.popleft()
+            _, cuts, last_index = self._writes.popleft()
             if cuts == self._cuts:
                 self.stable_index = max(self.stable_index, last_index)
-                self.unstable_bytes -= size
         self._trim()
         return self.stable_index > before
 
@@ -186,6 +192,7 @@ class Log:
         assert term is not None
         if to_index >= self._cache_start:
             self._drop_cached(to_index + 1 - self._cache_start)
+        del self._ends[: to_index - self.base_index]
         self.base_index, self.base_term, self.base_time_ns = to_index, term, time_ns
 
     def restore(self, index: int, term: int, time_ns: int) -> None:
@@ -195,22 +202,15 @@ class Log:
         self.base_term = self.last_term = term
         self.base_time_ns = self.last_time_ns = time_ns
         self._cache.clear()
-        self._cache_start, self._cache_size, self.unstable_bytes = index + 1, 0, 0
+        self._cache_start, self._ends = index + 1, array("Q", [0])
         self._cuts += 1
 
     def _trim(self) -> None:
         """Removes stable entries from memory when the cache is a quarter over its limit, so that the list is rarely moved."""
-        if self._cache_size <= self._cached_bytes * 5 // 4:
-            return
-        count, size, goal = 0, 0, self._cache_size - self._cached_bytes
-        stable = self.stable_index + 1 - self._cache_start
-        while size < goal and count < stable:
-            size += len(self._cache[count].data) + ENTRY_OVERHEAD
-            count += 1
-        self._drop_cached(count)
+        if self.bytes_after(self._cache_start - 1) > self._cached_bytes * 5 // 4:
+            self._drop_cached(min(self.index_before(self._cached_bytes, self.last_index), self.stable_index) + 1 - self._cache_start)
 
     def _drop_cached(self, count: int) -> None:
-        self._cache_size -= size_of(self._cache[:count])
         del self._cache[:count]
         self._cache_start += count
 

@@ -90,7 +90,8 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 
 
 class Recovered(msgspec.Struct, frozen=True):
-    """The state that a store found at the start. ``base_*`` describe the entry before the first one in the log."""
+    """The state that a store found at the start. ``base_*`` describe the entry before the first one in the log. ``lengths``: the length
+    of the data of each entry in the log."""
 
     store_id: str
     hard_state: HardState
@@ -100,6 +101,7 @@ class Recovered(msgspec.Struct, frozen=True):
     last_index: int = 0
     snapshot: SnapshotMeta | None = None
     configurations: tuple[tuple[int, bytes], ...] = ()
+    lengths: Sequence[int] = ()
 
 
 class Write(msgspec.Struct, frozen=True):

@@ -77,6 +77,7 @@ class MemoryStore:
             last_index=index + len(self._entries),
             snapshot=self._snapshot,
             configurations=tuple((e.index, e.data) for e in self._entries if e.kind == EntryKind.CONFIGURATION),
+            lengths=[len(entry.data) for entry in self._entries],
         )
 
     def perform(self, writes: Sequence[Write]) -> None:
