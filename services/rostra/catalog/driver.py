@@ -153,7 +153,7 @@ class CatalogDriver:
                     await self._apply(event)
                     handover.report()
                 case SnapshotStart() as event:
-                    self._loader, self._loading, self._loading_since = Loader(), event, time.perf_counter()
+                    self._loader, self._loading, self._loading_since = Loader(self.state.store), event, time.perf_counter()
                 case SnapshotData() as event:
                     await self._load(event)
                     if event.last:

@@ -119,9 +119,13 @@ def empty_state(index: int, term: int, time_ns: int) -> CatalogState:
 
 
 class Loader:
-    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is damaged, incomplete or of another version."""
+    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is damaged, incomplete or of another version.
 
-    def __init__(self) -> None:
+    ``former``: the store that the new state will replace. Keys that have not changed are shared with it, so that their values are not in
+    memory twice."""
+
+    def __init__(self, former: Store | None = None) -> None:
+        self._former = Store() if former is None else former
         self._state = CatalogState()
         self._store = self._state.store
         self._reader = FrameReader()
@@ -191,6 +195,10 @@ class Loader:
             case "trailer":
                 require(frame.trailer.frames == self._frames, f"{self._frames} frames and not {frame.trailer.frames}")
                 self._complete = True
+            case "key":
+                record = record_of(frame, is_in(self._store))
+                known = self._former.keys.get(record.key)
+                self._store.keys.load(known if known is not None and known == record.value else record.value)
             case _:
                 record_of(frame, is_in(self._store)).put(self._store)
 

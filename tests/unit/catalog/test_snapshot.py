@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from rostra.catalog.frames import PIECE_SIZE
-from rostra.catalog.snapshot import Saver, empty_state
+from rostra.catalog.snapshot import Loader, Saver, empty_state
 from rostra.catalog.state import CatalogState
 from rostra.catalog.topic_types import normalized, topic_entry
 from rostra.errors import Conflict
@@ -225,3 +225,17 @@ def test_the_state_of_a_log_that_begins_later_shows_no_older_index() -> None:
     assert state.store.keys.index_below(b"gone") == 99
     assert save(load(save(state))) == save(state)
     assert save(empty_state(0, 0, 0)) == save(CatalogState())
+
+
+def test_a_value_that_the_former_state_has_too_is_in_memory_once() -> None:
+    book = Book()
+    book.ok(Transaction((op("set", b"same", bytes(1000)), op("set", b"changed", b"old"))))
+    former = load(save(book.state)).store
+    book.ok(Transaction((op("set", b"changed", b"new"),)))
+    loader = Loader(former)
+    loader.feed(save(book.state))
+    while loader.step():
+        pass
+    state = loader.finish()
+    assert state.store.keys.get(b"same") is former.keys.get(b"same")
+    assert save(state) == save(book.state)
