@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 
@@ -17,16 +18,26 @@ def make_folder(path: Path) -> None:
             sync_folder(each.parent)
 
 
-def sync_folder(path: Path) -> None:
-    """Makes created, renamed and removed names in the folder durable, if the file system supports that."""
+@contextlib.contextmanager
+def changing_folder(path: Path) -> Iterator[None]:
+    """Makes the names that the block creates, renames or removes in the folder durable, if the file system supports that. The folder is
+    opened first, so that a process without a free descriptor changes nothing."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(descriptor)
-    except OSError as error:
-        if error.errno != errno.EINVAL:
-            raise
+        yield
+        try:
+            os.fsync(descriptor)
+        except OSError as error:
+            if error.errno != errno.EINVAL:
+                raise
     finally:
         os.close(descriptor)
+
+
+def sync_folder(path: Path) -> None:
+    """Makes the earlier changes of names in the folder durable."""
+    with changing_folder(path):
+        pass
 
 
 def replace_file(path: Path, content: bytes) -> None:
@@ -36,5 +47,5 @@ def replace_file(path: Path, content: bytes) -> None:
         file.write(content)
         file.flush()
         os.fsync(file.fileno())
-    os.replace(scratch, path)
-    sync_folder(path.parent)
+    with changing_folder(path.parent):
+        os.replace(scratch, path)

@@ -66,6 +66,7 @@ class Handover:
         started = time.perf_counter()
         saver = Saver(self._state())
         metrics.STATE_MACHINE.observe("raft.fsm.snapshot", time.perf_counter() - started)
+        await self._send_report()  # entries may have been applied during the last one, and consensus refuses a snapshot beyond it
         await self._stream.send_snapshot_start(SnapshotStart(self._cluster_id, saver.last_index, saver.last_term, saver.time_ns))
         held, offset = bytearray(), 0
         for piece in saver.pieces():

@@ -30,6 +30,7 @@ The protocol, without clock, disk and network:
 ``timing``            timeouts
 ``log``               the core's view of the log
 ``configuration``     the cluster membership and its history
+``retention``         how large the log may grow, and how much of it stays after a snapshot
 ``progress``          a leader's knowledge of one peer
 ``quorum``            calculations with majorities
 ``lease``             the leader lease
@@ -45,6 +46,7 @@ The disk:
 ``disk_store``        the log store on disk: a journal for small writes, and LMDB
 ``journal``           a file of records, each on disk with one sync
 ``lmdb_store``        the log in LMDB
+``lmdb_file``         its file, and how that becomes smaller
 ``check``             checks the log store before it is used
 ``recovery``          manual recovery with ``peers.json``
 

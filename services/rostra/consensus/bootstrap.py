@@ -68,8 +68,11 @@ class Promises:
             return None, f"the configuration does not name store {core.id.store_id} of node {core.id.node_id}"
         if self._promised is not None and self._promised != configuration:
             return self._promised, "another configuration has been promised"
+        try:
+            self._save(configuration)
+        except OSError as error:
+            return None, f"this server cannot store its promise: {error.strerror}"
         self._promised = configuration
-        self._save(configuration)
         return None, ""
 
     def commit(self, configuration: Configuration) -> None:

@@ -47,6 +47,7 @@ from rostra.consensus.progress import PeerState, Progress
 from rostra.consensus.quorum import majority, quorum_value
 from rostra.consensus.read_index import ReadContext, ReadQueue
 from rostra.consensus.ready import Options, Ready
+from rostra.consensus.retention import compaction_index
 from rostra.consensus.timing import READ_PATIENCE_S, Timing
 from rostra.errors import Busy, Conflict, NotFound, NotLeader, Unsupported
 
@@ -148,6 +149,7 @@ class Core:
         self._pending_restore: SnapshotMeta | None = None
         self._pending_snapshot: SnapshotMeta | None = None
         self._pending_compaction = 0
+        self._pending_shrink = False
         self._acknowledgement: messages.AppendResponse | None = None
         self._unheld: list[Message] = []
         self._held: deque[tuple[int, Message]] = deque()
@@ -472,12 +474,22 @@ class Core:
             configuration_index=configuration_index,
         )
 
-    def snapshot_saved(self, meta: SnapshotMeta) -> None:
-        """A snapshot of this server's state machine is on disk. Compacts the log before it, except for the trailing entries."""
+    def snapshot_saved(self, meta: SnapshotMeta, size: int = 0) -> None:
+        """A snapshot of ``size`` bytes of this server's state machine is on disk. Compacts the log before it, except for the entries that
+        peers may need."""
         if self.snapshot is not None and meta.index <= self.snapshot.index:
             return
         self.snapshot = self._pending_snapshot = meta
-        to_index = min(meta.index - self.options.trailing_logs, self.log.stable_index)
+        self._compact(compaction_index(self.log, self.options, meta.index, size, self._progress.values()))
+
+    def make_room(self) -> None:
+        """The disk is nearly full. Compacts all entries that the latest snapshot covers, whichever peer may need them."""
+        if self.snapshot is not None:
+            self._pending_snapshot, self._pending_shrink = self.snapshot, True
+            self._compact(self.snapshot.index)
+
+    def _compact(self, to_index: int) -> None:
+        to_index = min(to_index, self.log.stable_index)
         if to_index > self.log.base_index:
             self.log.compact(to_index)
             self.history.compact(to_index)
@@ -489,6 +501,8 @@ class Core:
         progress = self._progress.get(peer)
         if progress is not None and progress.state is PeerState.SNAPSHOT:
             covered = progress.snapshot_index if delivered else progress.match_index
+            if not delivered:
+                progress.snapshot_index = 0
             progress.become_probe(covered + 1, self._round, wait=True)
             self._emit(events.PeerStateChanged(peer, progress.state.value, progress.next_index))
 
@@ -496,6 +510,7 @@ class Core:
         """The connection to a peer broke: appends in flight count as lost."""
         progress = self._progress.get(peer)
         if progress is not None and progress.state is PeerState.REPLICATE:
+            progress.snapshot_index = 0
             progress.become_probe(progress.match_index + 1, self._round, wait=True)
             self._emit(events.PeerStateChanged(peer, progress.state.value, progress.next_index))
 
@@ -580,8 +595,9 @@ class Core:
             entries=entries,
             snapshot=snapshot,
             compact_to=self._pending_compaction,
+            shrink=self._pending_shrink,
         )
-        self._pending_restore, self._pending_snapshot, self._pending_compaction = None, None, 0
+        self._pending_restore, self._pending_snapshot, self._pending_compaction, self._pending_shrink = None, None, 0, False
         return write
 
     # -- messages ----------------------------------------------------------------------------------------------------

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import random
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
 from pathlib import Path
 from typing import Final
 
@@ -62,6 +63,14 @@ class DiskStore:
             raise StorageDamaged(f"{self._path} was not written by this version of rostra: {error}") from error
         self._tree.perform_and_mark(writes, None, may_use_reserve=True)
 
+    @property
+    def latest_snapshot(self) -> SnapshotMeta | None:
+        return self._tree.latest_snapshot
+
+    @property
+    def room_bytes(self) -> float:
+        return self._tree.room_bytes
+
     def recover(self) -> Recovered:
         return self._tree.recover()
 
@@ -77,12 +86,14 @@ class DiskStore:
 
     def perform(self, writes: Sequence[Write]) -> None:
         assert not self._failed, "a failed store is not written again"
+        if any(write.shrink for write in writes):
+            self._make_room(writes)
+        room = room_for(writes)
+        self._tree.require_room(self._pending_room + room)
         data = _ENCODE(writes)
         if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
             self._settle(writes)
             return
-        room = room_for(writes)
-        self._tree.require_room(self._pending_room + room)
         try:
             self._journal.append(data)
         except OSError as error:
@@ -94,6 +105,15 @@ class DiskStore:
             if write.entries:
                 self._remember(write.entries)
 
+    def _make_room(self, writes: Sequence[Write]) -> None:
+        """Compacts the log ahead of the entries that wait for room, and shrinks its file. A compaction after a restore must wait for it."""
+        self._tree.require_room(self._pending_room, may_use_reserve=True)
+        earlier = takewhile(lambda write: not write.restore, writes)
+        cuts = [Write(0, snapshot=write.snapshot, compact_to=write.compact_to) for write in earlier if write.snapshot is not None]
+        self._settle(cuts, may_use_reserve=True)
+        with self._noting_failure():
+            self._tree.shrink()
+
     def _remember(self, entries: Sequence[Entry]) -> None:
         """The entries replace all from the first one's index on."""
         first, (start, recent) = entries[0].index, self._recent
@@ -102,16 +122,21 @@ class DiskStore:
         else:
             self._recent = first, list(entries)
 
-    def _settle(self, writes: Sequence[Write]) -> None:
+    def _settle(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
         """Brings everything to LMDB, and begins the journal anew. After ``StorageFull``, everything is as before."""
-        generation = random.getrandbits(64)
+        mark = JournalMark(random.getrandbits(64), self._journal_bytes)
+        with self._noting_failure():
+            self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
+        self._journal.begin(mark.generation)
+        self._pending, self._pending_room, self._recent = [], 0, (0, [])
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
         try:
-            self._tree.perform_and_mark([*self._pending, *writes], JournalMark(generation, self._journal_bytes))
+            yield
         except StorageFailed:
             self._failed = True
             raise
-        self._journal.begin(generation)
-        self._pending, self._pending_room, self._recent = [], 0, (0, [])
 
     def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None) -> None:
         """As ``LmdbStore.replace_configurations``."""

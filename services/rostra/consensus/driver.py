@@ -96,7 +96,7 @@ class Consensus:
         self._proposer = Proposer(self.core, self._limits)
         self._reads = ReadBatches(self._limits.max_pending_reads)
 
-        self.state_machines = StateMachines(self, self._transport, snapshots, self._limits, clock)
+        self.state_machines = StateMachines(self, self._transport, store, snapshots, self._limits, clock)
         self._elections = Elections()
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
@@ -225,7 +225,6 @@ class Consensus:
         if self._completed:
             number, self._completed = self._completed, 0
             core.persisted(number, now)
-        self.state_machines.discard_old_snapshots()
         if now >= self._gathers_until():
             self._proposer.append_all(self._wall_ns(), now)
         self._reads.ask(core, self._clock)
@@ -265,8 +264,8 @@ class Consensus:
         else:
             self._store.perform([write])
             self.core.persisted(write.number, now)
-        if write.snapshot is not None:
-            self.state_machines.snapshot_named(write.number, write.snapshot)
+            if write.snapshot is not None or self.state_machines.is_snapshot_due:
+                self.wake()  # as the storage thread does after each write
 
     def _send(self, batch: Sequence[Message]) -> None:
         by_peer: dict[PeerId, list[Message]] = {}
@@ -373,6 +372,8 @@ class Consensus:
         self._store.perform([Write(0, entries=entries)])
         near.skip(log.last_index)
         self.state_machines.wake()
+        if self.state_machines.is_snapshot_due:
+            self.wake()
         self._proposer.committed_at_once(len(entries), self._clock() - began)
         return committed(entries)
 

@@ -20,18 +20,21 @@ What happens on a fault:
 
 from __future__ import annotations
 
+import contextlib
+import math
 import os
 import struct
-import time
+import threading
 import uuid
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import lmdb
 import msgspec
 
+from rostra.consensus.lmdb_file import SPARE_BYTES, LmdbFile, remove_copies
 from rostra.consensus.model import Entry, EntryKind, HardState, Recovered, SnapshotMeta, Write
 from rostra.consensus.storage import StorageDamaged, StorageFailed, StorageFull
 from rostra.durable import make_folder, sync_folder
@@ -46,13 +49,11 @@ MAP_SIZE = 64 * 1024**3
 """The address space for the file, not its size: the log is compacted long before it is that large."""
 RESERVE_BYTES = 16 * 1024**2
 """Free disk space that is required in addition to the size of a transaction: for the pages of the tree, and for the end of a snapshot."""
-SPARE_BYTES = 1024**2
-"""A transaction takes at most so much of the file for pages without new entries."""
 DELETIONS_PER_TRANSACTION = 4096
-"""Compacted entries are removed in slices, since their space is not needed at once: so many, and two for each new entry."""
+DELETED_BYTES_PER_TRANSACTION = 16 * 1024**2
+"""Compacted entries are removed in slices, since their space is not needed at once: so much, and twice as much as is new."""
+DELETIONS_PER_STEP = 32
 
-OPEN_TRIES = 5
-OPEN_PAUSE_S = 0.05
 DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
 """LMDB's errors that mean a damaged file. The others are problems of the machine: memory, locks, permissions."""
 
@@ -97,17 +98,18 @@ class LmdbStore:
         self._failed = False
         self._lock = -1 if read_only else _lock_folder(folder)
         try:
-            self._environment = _open_environment(folder / LOG_FILE, map_size, read_only=read_only)
-            self._meta, self._log, self._configurations = (
-                self._environment.open_db(name, create=not read_only) for name in (b"meta", b"log", b"configurations")
-            )
+            self._file = LmdbFile(folder / LOG_FILE, map_size, read_only=read_only)
             if not read_only:
-                self._environment.reader_check()
-        except lmdb.Error as error:
+                self._file.environment.reader_check()
+                remove_copies(folder)
+        except (lmdb.Error, OSError) as error:
             self._unlock()
             kind = StorageDamaged if isinstance(error, DAMAGE) else StorageFailed
             raise kind(f"{folder}: the log cannot be opened: {error}") from error
-        self._page_size = self._environment.stat()["psize"]
+        self._file_in_use = threading.Lock()
+        """Held by the thread that reads entries, so that ``shrink`` does not close the file under it."""
+        self.latest_snapshot: SnapshotMeta | None = None
+        self.room_bytes = math.inf
         self._deleted_to = 0
         self._base_index = 0
         try:
@@ -117,7 +119,7 @@ class LmdbStore:
             raise
 
     def _open_or_create(self, read_only: bool) -> str:
-        with self._environment.begin(db=self._meta, write=not read_only) as transaction:
+        with self._file.environment.begin(db=self._file.meta, write=not read_only) as transaction:
             version = transaction.get(b"format_version")
             if version is None:
                 if read_only:
@@ -142,37 +144,38 @@ class LmdbStore:
 
     def recover(self) -> Recovered:
         # With buffers, the length of a value is known without reading it.
-        with self._environment.begin(db=self._meta, buffers=True) as transaction:
+        with self._file.environment.begin(db=self._file.meta, buffers=True) as transaction:
             base_index, base_term, base_time_ns = _BASE.unpack(self._get(transaction, b"base"))
             state = bytes(transaction.get(b"hard_state", b""))
             snapshot = bytes(transaction.get(b"snapshot", b""))
-            with transaction.cursor(db=self._log) as cursor:
+            with transaction.cursor(db=self._file.log) as cursor:
                 last_index = _KEY.unpack(cursor.key())[0] if cursor.last() else base_index
                 self._deleted_to = _KEY.unpack(cursor.key())[0] - 1 if cursor.first() else base_index
                 values = cursor.iternext(keys=False) if cursor.set_range(_KEY.pack(base_index + 1)) else ()
                 lengths = [max(0, len(value) - _ENTRY.size - _CHECKSUM.size) for value in values]
             configurations = [
                 (_KEY.unpack(key)[0], _checked(key, bytes(value), "configuration"))
-                for key, value in transaction.cursor(db=self._configurations)
+                for key, value in transaction.cursor(db=self._file.configurations)
             ]
         if len(lengths) < last_index - base_index:
             raise StorageDamaged(f"{self._folder}: an entry between {base_index} and {last_index} is missing from the log")
         self._base_index = base_index
+        self.latest_snapshot = _SNAPSHOT_DECODER.decode(_checked(b"snapshot", snapshot, "snapshot")) if snapshot else None
         return Recovered(
             store_id=self._store_id,
-            hard_state=HardState() if not state else _STATE_DECODER.decode(_checked(b"hard_state", state, "hard state")),
+            hard_state=_STATE_DECODER.decode(_checked(b"hard_state", state, "hard state")) if state else HardState(),
             base_index=base_index,
             base_term=base_term,
             base_time_ns=base_time_ns,
             last_index=max(last_index, base_index),
-            snapshot=None if not snapshot else _SNAPSHOT_DECODER.decode(_checked(b"snapshot", snapshot, "snapshot")),
+            snapshot=self.latest_snapshot,
             configurations=tuple((index, data) for index, data in configurations if index > base_index),
             lengths=lengths,
         )
 
     def entries(self, low: int, high: int) -> list[Entry]:
         entries = []
-        with self._environment.begin(db=self._log) as transaction, transaction.cursor() as cursor:
+        with self._file_in_use, self._file.environment.begin(db=self._file.log) as transaction, transaction.cursor() as cursor:
             cursor.set_key(_KEY.pack(low))
             for index, (key, value) in zip(range(low, high), cursor, strict=False):
                 entries.append(_decode_entry(index, key, value))
@@ -185,7 +188,7 @@ class LmdbStore:
 
     def verify(self) -> int:
         """Reads every entry and returns their number. Reads one consistent state, even if a server writes at the same time."""
-        with self._environment.begin(db=self._log) as transaction, transaction.cursor() as cursor:
+        with self._file.environment.begin(db=self._file.log) as transaction, transaction.cursor() as cursor:
             base_index: int = _BASE.unpack(self._get(transaction, b"base"))[0]
             if not cursor.set_range(_KEY.pack(base_index + 1)):
                 return 0
@@ -205,66 +208,78 @@ class LmdbStore:
         room = room_for(writes)
         if not may_use_reserve:
             self.require_room(room)
-        before = self._base_index, self._deleted_to
-        try:
-            self._extend(room)
-            with self._environment.begin(write=True) as transaction:
+        with self._writing():
+            self._file.extend(room)
+            with self._file.environment.begin(write=True) as transaction:
                 for write in writes:
                     self._perform(transaction, write)
-                self._delete_compacted(transaction, DELETIONS_PER_TRANSACTION + 2 * sum([len(write.entries) for write in writes]))
+                count = sum([len(write.entries) for write in writes])
+                self._delete_compacted(transaction, DELETIONS_PER_TRANSACTION + 2 * count, DELETED_BYTES_PER_TRANSACTION + room)
                 self._mark(transaction, journal)
-            if any(write.snapshot is not None for write in writes):
-                self._environment.reader_check()  # clears killed readers, which would keep LMDB from reusing any page
+            if snapshots := [write.snapshot for write in writes if write.snapshot is not None]:
+                self.latest_snapshot = snapshots[-1]
+                self._file.environment.reader_check()  # clears killed readers, which would keep LMDB from reusing any page
+
+    @contextlib.contextmanager
+    def _writing(self) -> Iterator[None]:
+        before = self._base_index, self._deleted_to
+        try:
+            yield
         except lmdb.MapFullError as error:
             self._base_index, self._deleted_to = before
-            raise StorageFull(f"{self._folder}: the log has reached its maximum size") from error
+            raise StorageFull("the log has reached its maximum size") from error
         except (lmdb.Error, OSError) as error:
             self._failed = True
             raise StorageFailed(f"{self._folder}: writing the log failed: {error}") from error
 
-    def require_room(self, needed_bytes: int) -> None:
+    def require_room(self, needed_bytes: int, *, may_use_reserve: bool = False) -> None:
         """Raises ``StorageFull`` if the disk has less than that and the reserve."""
-        if self.free_bytes() < needed_bytes + self._reserve_bytes:
-            raise StorageFull(f"{self._folder}: the disk is full")
+        self.room_bytes = self.free_bytes()
+        if self.room_bytes < needed_bytes + (SPARE_BYTES if may_use_reserve else self._reserve_bytes):
+            raise StorageFull("the disk is full")
 
     def free_bytes(self) -> int:
         """The free disk space that this user may use."""
         status = os.statvfs(self._folder)
         return status.f_bavail * status.f_frsize
 
-    def _extend(self, room: int) -> None:
-        """Makes the file as long as the next transaction may need it. LMDB counts pages at the end that a transaction took and gave back,
-        but never writes them. Then the file would look as if it was cut short (``check``)."""
-        path = self._folder / LOG_FILE
-        used = (self._environment.info()["last_pgno"] + 1) * self._page_size
-        if path.stat().st_size >= used + room + SPARE_BYTES:
-            return
-        with path.open("r+b") as file:
-            file.truncate(used + room + 2 * SPARE_BYTES)
-            os.fsync(file.fileno())
+    def shrink(self) -> None:
+        """Gives the pages of compacted entries back to the disk, if they are many, and if there is room for a copy of the others."""
+        with self._writing():
+            while self._deleted_to < self._base_index and self.free_bytes() >= SPARE_BYTES:
+                self._file.extend(0)
+                with self._file.environment.begin(write=True) as transaction:
+                    self._delete_compacted(transaction, DELETIONS_PER_TRANSACTION, DELETED_BYTES_PER_TRANSACTION)
+            former, used = self._file, self._file.used_bytes
+            if former.size - used < max(used // 4, 4 * SPARE_BYTES) or self.free_bytes() < used + SPARE_BYTES:
+                return
+            if (smaller := former.shrink()) is not None:
+                with self._file_in_use:
+                    self._file = smaller
+                former.close()
 
     @property
     def journal(self) -> JournalMark | None:
         """The journal that a start must read."""
-        with self._environment.begin(db=self._meta) as transaction:
+        with self._file.environment.begin(db=self._file.meta) as transaction:
             mark = transaction.get(b"journal")
         return None if mark is None else _MARK_DECODER.decode(_checked(b"journal", bytes(mark), "journal"))
 
     def _mark(self, transaction: lmdb.Transaction, journal: JournalMark | None) -> None:
         if journal is None:
-            if transaction.delete(b"journal", db=self._meta):
-                transaction.put(b"format_version", str(FORMAT_VERSION).encode(), db=self._meta)
+            if transaction.delete(b"journal", db=self._file.meta):
+                transaction.put(b"format_version", str(FORMAT_VERSION).encode(), db=self._file.meta)
             return
         self._put(transaction, b"journal", _ENCODE(journal))
-        transaction.put(b"format_version", str(JOURNAL_VERSION).encode(), db=self._meta)
+        transaction.put(b"format_version", str(JOURNAL_VERSION).encode(), db=self._file.meta)
 
     def _perform(self, transaction: lmdb.Transaction, write: Write) -> None:
         if write.hard_state is not None:
             self._put(transaction, b"hard_state", _ENCODE(write.hard_state))
         if write.restore:
             assert write.snapshot is not None
-            transaction.drop(self._log, delete=False)
-            transaction.drop(self._configurations, delete=False)
+            transaction.drop(self._file.log, delete=False)
+            transaction.drop(self._file.configurations, delete=False)
             self._set_base(transaction, write.snapshot.index, write.snapshot.term, write.snapshot.time_ns)
             self._deleted_to = self._base_index
         if write.entries:
@@ -273,51 +288,52 @@ class LmdbStore:
             self._put(transaction, b"snapshot", _ENCODE(write.snapshot))
         if write.compact_to > self._base_index:
             key = _KEY.pack(write.compact_to)
-            value = transaction.get(key, db=self._log)
+            value = transaction.get(key, db=self._file.log)
             last = _decode_entry(write.compact_to, key, None if value is None else bytes(value))
             self._set_base(transaction, last.index, last.term, last.time_ns)
 
     def _replace_from(self, transaction: lmdb.Transaction, entries: Sequence[Entry]) -> None:
         first = entries[0].index
-        for table in (self._log, self._configurations):
+        for table in (self._file.log, self._file.configurations):
             with transaction.cursor(db=table) as cursor:
                 if cursor.set_range(_KEY.pack(first)):
                     while cursor.delete():
                         pass
-        with transaction.cursor(db=self._log) as cursor:
+        with transaction.cursor(db=self._file.log) as cursor:
             cursor.putmulti([_encode_entry(entry) for entry in entries], append=True)
         for entry in entries:
             if entry.kind == EntryKind.CONFIGURATION:
-                self._put(transaction, _KEY.pack(entry.index), entry.data, self._configurations)
+                self._put(transaction, _KEY.pack(entry.index), entry.data, self._file.configurations)
 
     def _set_base(self, transaction: lmdb.Transaction, index: int, term: int, time_ns: int) -> None:
         self._put(transaction, b"base", _BASE.pack(index, term, time_ns))
         self._base_index = index
 
-    def _delete_compacted(self, transaction: lmdb.Transaction, count: int) -> None:
-        """Removes up to ``count`` of the compacted entries. LMDB reuses their pages, so the file stops growing."""
-        to_index = min(self._base_index, self._deleted_to + count)
-        if to_index <= self._deleted_to:
-            return
-        for table in (self._log, self._configurations):
-            with transaction.cursor(db=table) as cursor:
-                while cursor.first() and _KEY.unpack(cursor.key())[0] <= to_index:
-                    cursor.delete()
-        self._deleted_to = to_index
+    def _delete_compacted(self, transaction: lmdb.Transaction, count: int, size: int) -> None:
+        """Removes up to ``count`` of the compacted entries, and about ``size`` bytes at most. LMDB reuses their pages, so the file stops
+        growing. Only large entries have overflow pages; ``count`` limits the bytes of the others."""
+        file, end = self._file, min(self._base_index, self._deleted_to + count)
+        least_pages = transaction.stat(file.log)["overflow_pages"] - size // file.page_size
+        while self._deleted_to < end and transaction.stat(file.log)["overflow_pages"] >= least_pages:
+            self._deleted_to = min(end, self._deleted_to + DELETIONS_PER_STEP)
+            for table in (file.log, file.configurations):
+                with transaction.cursor(db=table) as cursor:
+                    while cursor.first() and _KEY.unpack(cursor.key())[0] <= self._deleted_to:
+                        cursor.delete()
 
     def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None) -> None:
         """Replaces every configuration in the log by this one, and makes ``snapshot`` the latest one. Only for manual recovery, before the
         server uses the store."""
-        with self._environment.begin(write=True) as transaction:
-            for key in [bytes(key) for key, _ in transaction.cursor(db=self._configurations)]:
-                entry = _decode_entry(_KEY.unpack(key)[0], key, transaction.get(key, db=self._log))
-                transaction.put(*_encode_entry(msgspec.structs.replace(entry, data=data)), db=self._log)
-                self._put(transaction, key, data, self._configurations)
+        with self._file.environment.begin(write=True) as transaction:
+            for key in [bytes(key) for key, _ in transaction.cursor(db=self._file.configurations)]:
+                entry = _decode_entry(_KEY.unpack(key)[0], key, transaction.get(key, db=self._file.log))
+                transaction.put(*_encode_entry(msgspec.structs.replace(entry, data=data)), db=self._file.log)
+                self._put(transaction, key, data, self._file.configurations)
             if snapshot is not None:
                 self._put(transaction, b"snapshot", _ENCODE(snapshot))
 
     def close(self) -> None:
-        self._environment.close()
+        self._file.close()
         self._unlock()
 
     def _unlock(self) -> None:
@@ -327,10 +343,10 @@ class LmdbStore:
     # -- values with their checksums ---------------------------------------------------------------------------------
 
     def _put(self, transaction: lmdb.Transaction, key: bytes, value: bytes, table: Any = None) -> None:
-        transaction.put(key, value + _CHECKSUM.pack(zlib.crc32(value, zlib.crc32(key))), db=table or self._meta)
+        transaction.put(key, value + _CHECKSUM.pack(zlib.crc32(value, zlib.crc32(key))), db=table or self._file.meta)
 
     def _get(self, transaction: lmdb.Transaction, key: bytes) -> bytes:
-        value = transaction.get(key, db=self._meta)
+        value = transaction.get(key, db=self._file.meta)
         if value is None:
             raise StorageDamaged(f"{self._folder}: {key.decode()} is missing")
         return _checked(key, bytes(value), key.decode())
@@ -361,19 +377,6 @@ def _checked(key: bytes, value: bytes, what: str) -> bytes:
     if len(value) < _CHECKSUM.size or _CHECKSUM.unpack(checksum)[0] != zlib.crc32(body, zlib.crc32(key)):
         raise StorageDamaged(f"the {what} has a wrong checksum")
     return body
-
-
-def _open_environment(path: Path, map_size: int, *, read_only: bool) -> lmdb.Environment:
-    """Opens the file, with several attempts. Opening may fail while another process, such as the check of the log, opens or closes the same
-    file (lmdb.h, "Caveats")."""
-    for tries_left in reversed(range(OPEN_TRIES)):
-        try:
-            return lmdb.open(str(path), subdir=False, map_size=map_size, max_dbs=4, mode=0o600, max_readers=16, readonly=read_only)
-        except lmdb.Error:
-            if not tries_left:
-                raise
-            time.sleep(OPEN_PAUSE_S)
-    raise AssertionError("unreachable")
 
 
 def _lock_folder(folder: Path) -> int:

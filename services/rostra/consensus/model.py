@@ -114,6 +114,8 @@ class Write(msgspec.Struct, frozen=True):
     3. ``entries`` replace everything from the index of the first one on.
     4. ``snapshot`` becomes the latest snapshot.
     5. The entries up to ``compact_to`` may be removed.
+
+    ``shrink``: room is short, so the store gives the disk back what it does not use.
     """
 
     number: int
@@ -122,6 +124,7 @@ class Write(msgspec.Struct, frozen=True):
     entries: Sequence[Entry] = ()
     snapshot: SnapshotMeta | None = None
     compact_to: int = 0
+    shrink: bool = False
 
 
 class ChangeAction(enum.Enum):

@@ -57,6 +57,7 @@ class Progress:
         self.next_index = next_index
         self.sent_commit = 0
         self.snapshot_index = 0
+        """The end of the snapshot that the peer is receiving, or has received. 0 if there was none, or if the connection broke since."""
         self.acked_round = 0
         self.contact_at = now
         self.cannot_write = False

@@ -41,6 +41,7 @@ class Options(Struct, frozen=True):
       the leader repeats.
     - ``max_uncommitted_bytes``: a leader refuses proposals (``Busy``).
     - ``trailing_logs``: the number of entries before a snapshot that are kept for peers that are slightly behind.
+    - ``log_bytes``: entries of this size after a small snapshot call for the next one. It also limits the trailing entries (``retention``).
     - ``cached_bytes``: the size of the stable entries that are kept in memory. Older entries are read from the store.
     - ``command_level``: the newest command level that this version understands. A cluster with a newer level is refused.
     - ``grants_from``: a follower that would ask the leader this often in a second for the index of a default read wants a read grant.
@@ -55,6 +56,7 @@ class Options(Struct, frozen=True):
     max_unstable_bytes: int = 32 * 1024 * 1024
     max_uncommitted_bytes: int = 32 * 1024 * 1024
     trailing_logs: int = 10240
+    log_bytes: int = 64 * 1024 * 1024
     cached_bytes: int = 16 * 1024 * 1024
     command_level: int = COMMAND_LEVEL
     grants_from: float = 50.0

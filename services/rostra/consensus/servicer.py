@@ -19,6 +19,7 @@ from rostra.consensus.convert import (
 from rostra.consensus.engine import Engine, Leadership, Membership
 from rostra.consensus.proposals import CheckCommand, Outcome, accept_any
 from rostra.consensus.read_rounds import ReadRounds, mode_of
+from rostra.consensus.storage import StorageFull
 from rostra.errors import BadRequest, NotReady, RostraError, UnknownOutcome
 from rostra.model.consensus import Committed
 from rostra.model.identity import Identity
@@ -214,7 +215,8 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
         try:
             async for request in requests:
                 if request.WhichOneof("content") == "snapshot":
-                    await attachment.offer_snapshot(request.snapshot.header.last_index, _chunks(requests, attachment))
+                    with contextlib.suppress(StorageFull):  # the state machine stays attached, and is asked again
+                        await attachment.offer_snapshot(request.snapshot.header.last_index, _chunks(requests, attachment))
                 else:
                     attachment.applied(request.applied_index)
         finally:

@@ -16,7 +16,7 @@ Result = TypeVar("Result")
 
 
 class SnapshotFiles:
-    """An asynchronous ``SnapshotStore``. Raises ``StorageFull`` if a write fails."""
+    """An asynchronous ``SnapshotStore``. Raises ``StorageFull`` if a write fails, whether for lack of room or of descriptors."""
 
     def __init__(self, store: SnapshotStore) -> None:
         self.store = store
@@ -62,9 +62,9 @@ class SnapshotFiles:
             raise StorageDamaged("the received snapshot differs from the sent one: it must be sent again from the start")
         await self._write(writer.finish)
 
-    async def discard_but(self, latest: SnapshotMeta) -> None:
+    async def discard_but(self, latest: SnapshotMeta, keeps_previous: bool) -> None:
         """As ``SnapshotStore.discard_but``."""
-        await self._in_thread(self.store.discard_but, latest)
+        await self._write(self.store.discard_but, latest, keeps_previous)
 
     def close(self) -> None:
         """Ends the thread after its current operation. Does not wait for it."""
@@ -97,7 +97,7 @@ def _close(opened: Future[SnapshotWriter]) -> None:
 
 
 def _full(error: OSError) -> StorageFull:
-    return StorageFull(f"the snapshot could not be written: {error}")
+    return StorageFull(f"the snapshot could not be written: {error.strerror or error}")
 
 
 def _next_chunk(chunks: Iterator[bytes]) -> bytes | None:

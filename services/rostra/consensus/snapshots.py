@@ -13,6 +13,7 @@ sent again from the start.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import struct
 import zlib
@@ -24,11 +25,13 @@ import msgspec
 
 from rostra.consensus.model import SnapshotMeta
 from rostra.consensus.storage import StorageDamaged
-from rostra.durable import make_folder, sync_folder
+from rostra.durable import changing_folder, make_folder
+from rostra.errors import Unavailable
 
 MAGIC = b"ROSTRASNAP\x00\x01"
 CHUNK_BYTES = 256 * 1024
-RETAINED = 2
+LEFT_FREE_BYTES = 4 * 1024**2
+"""A snapshot leaves so much of the disk free, because the log needs some room to name it."""
 
 _HEAD = struct.Struct(">II")
 _TAIL = struct.Struct(">QI")
@@ -80,8 +83,9 @@ class SnapshotStore(Protocol):
         """The size of the data, and its CRC-32."""
         ...
 
-    def discard_but(self, latest: SnapshotMeta) -> None:
-        """Removes the snapshots and partial files that are older than ``latest``, except the snapshot before it. Newer ones stay."""
+    def discard_but(self, latest: SnapshotMeta, keeps_previous: bool = True) -> None:
+        """Removes the snapshots and partial files that are older than ``latest``, except the snapshot before it if ``keeps_previous``.
+        Newer ones stay."""
         ...
 
 
@@ -97,6 +101,10 @@ class FileSnapshots:
         return self._folder / f"{meta.index:020}-{meta.term:010}-{meta.snapshot_id}.snapshot"
 
     def create(self, meta: SnapshotMeta, *, resume: bool = False) -> SnapshotWriter:
+        own = self.path(meta).with_suffix(".partial")
+        for path in self._folder.glob("*.partial"):
+            if path != own and path.name.partition("-")[0] <= own.name:  # it ends at no later index, so it only takes room
+                path.unlink(missing_ok=True)
         return _FileWriter(self.path(meta), meta, resume=resume)
 
     def read(self, meta: SnapshotMeta, offset: int = 0) -> Iterator[bytes]:
@@ -121,11 +129,11 @@ class FileSnapshots:
         for _ in self.read(meta):
             pass
 
-    def discard_but(self, latest: SnapshotMeta) -> None:
+    def discard_but(self, latest: SnapshotMeta, keeps_previous: bool = True) -> None:
         # Newer files stay, finished or not: the log store may already name them, or name them soon.
         older = [path for path in self._folder.glob("*.snapshot") if path.name < self.path(latest).name]
         partial = [path for path in self._folder.glob("*.partial") if path.name < self.path(latest).name]
-        for path in [*sorted(older)[: 1 - RETAINED], *partial]:
+        for path in [*sorted(older)[: -1 if keeps_previous else None], *partial]:
             path.unlink(missing_ok=True)
 
     def _open(self, meta: SnapshotMeta) -> BinaryIO:
@@ -133,6 +141,8 @@ class FileSnapshots:
             return self.path(meta).open("rb")
         except FileNotFoundError:
             raise StorageDamaged(f"{self.path(meta)} is missing") from None
+        except OSError as error:
+            raise Unavailable(f"the snapshot cannot be opened now: {error.strerror}") from error
 
 
 class _FileWriter:
@@ -167,6 +177,9 @@ class _FileWriter:
         return self._checksum
 
     def write(self, chunk: bytes) -> None:
+        disk = os.fstatvfs(self._file.fileno())
+        if disk.f_bavail * disk.f_frsize < len(chunk) + LEFT_FREE_BYTES:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._file.write(chunk)
         self._checksum, self._offset = zlib.crc32(chunk, self._checksum), self._offset + len(chunk)
 
@@ -175,8 +188,8 @@ class _FileWriter:
         self._file.flush()
         os.fsync(self._file.fileno())
         self._file.close()
-        self._partial.replace(self._path)
-        sync_folder(self._path.parent)
+        with changing_folder(self._path.parent):
+            self._partial.replace(self._path)
 
     def pause(self) -> None:
         self._file.close()
@@ -229,7 +242,7 @@ class MemorySnapshots:
         data = self._find(meta)
         return len(data), zlib.crc32(data)
 
-    def discard_but(self, latest: SnapshotMeta) -> None:
+    def discard_but(self, latest: SnapshotMeta, keeps_previous: bool = True) -> None:
         self._find(latest)
         finished = list(self._data)
         for older in finished[: finished.index(latest.snapshot_id)]:

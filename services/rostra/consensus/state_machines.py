@@ -1,17 +1,19 @@
 """The state machines that are attached to Raft's log: their snapshots, and what a leader owes them.
 
-The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long, and looks for
-another leader when this one has no state machine or no room on its disk.
+The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long or large, makes
+room when the disk is nearly full, and looks for another leader when this one has no state machine or no room on its disk.
 """
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import math
 import uuid
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
-from typing import Protocol
+from typing import Final, Protocol
 
+from rostra.consensus import retention
 from rostra.consensus.attachment import Attachment
 from rostra.consensus.attachments import Attachments
 from rostra.consensus.core import Core, Role
@@ -21,10 +23,15 @@ from rostra.consensus.metrics import RAFT
 from rostra.consensus.model import PeerId, SnapshotMeta
 from rostra.consensus.snapshot_files import SnapshotFiles
 from rostra.consensus.snapshots import SnapshotStore, SnapshotWriter
+from rostra.consensus.storage import StorageFull, Store
 from rostra.consensus.transport import Transport
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.consensus")
+
+RETRY_S: Final = 1.0
+RETRY_FACTOR: Final = 10
+"""The next attempt after a failed snapshot waits so many times as long as that one took, and at least ``RETRY_S``."""
 
 
 class Driver(Protocol):
@@ -48,18 +55,30 @@ class Driver(Protocol):
 class StateMachines(Attachments):
     """The state machines that are attached to Raft's log."""
 
-    def __init__(self, driver: Driver, transport: Transport, snapshots: SnapshotStore, limits: Limits, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, driver: Driver, transport: Transport, store: Store, snapshots: SnapshotStore, limits: Limits, clock: Callable[[], float]
+    ) -> None:
         super().__init__(driver.core)
         self.core = driver.core
         self._driver = driver
         self._transport = transport
+        self._store = store
         self._snapshots = SnapshotFiles(snapshots)
         self._limits = limits
         self._clock = clock
         self._primary_missing_since = -math.inf
         self._next_check_at = 0.0
         self._snapshot_wanted_at: float | None = None
-        self._named_snapshot: tuple[int, SnapshotMeta] | None = None
+        self._is_saving = False
+        self._paused_until: float | None = None
+        """Until then, no snapshot is asked for or removed."""
+        self._room_made_after: SnapshotMeta | None = None
+        self._discarded_before = store.latest_snapshot, False
+        """The snapshot before which the older ones were last removed, and whether room was short then."""
+        self._snapshot_bytes = 0
+        if self.core.snapshot is not None:
+            with contextlib.suppress(RostraError):  # reading it reports the damage
+                self._snapshot_bytes, _ = snapshots.measure(self.core.snapshot)
 
     def close(self) -> None:
         """Ends every attachment."""
@@ -71,7 +90,7 @@ class StateMachines(Attachments):
         was_primary = self._primary is attachment
         super().detached(attachment)
         if was_primary:
-            self._primary_missing_since = self._clock()
+            self._primary_missing_since, self._snapshot_wanted_at = self._clock(), None
             self._driver.wake()
 
     # -- duties of a leader ------------------------------------------------------------------------------------------
@@ -79,27 +98,31 @@ class StateMachines(Attachments):
     @property
     def deadline(self) -> float:
         """When ``do_duties`` has something to do next."""
-        if self.core.role is not Role.LEADER or self._primary is not None or len(self.core.configuration.voters) < 2:
-            return math.inf if self._primary is None else self._next_check_at
+        if self._primary is not None:
+            return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
+        if self.core.role is not Role.LEADER or len(self.core.configuration.voters) < 2:
+            return math.inf
         return max(self._primary_missing_since + self._limits.primary_grace_s, self._next_check_at)
 
     def check_now(self) -> None:
         """Has the next ``do_duties`` check everything, whenever the next check was due."""
-        self._next_check_at = 0.0
+        self._next_check_at, self._room_made_after = 0.0, None
 
     def do_duties(self, now: float) -> None:
-        """Asks for a snapshot if the log has grown long. Hands over leadership if the disk is full, or if no primary is attached."""
+        """Asks for a snapshot if the log has grown long or large. Hands over leadership if the disk is full, or if no primary is
+        attached."""
         core = self.core
         if core.role is not Role.LEADER:
             self._primary_missing_since = now
+        self._limit_log(now)
         if now < self._next_check_at:
             return
         if core.cannot_write and self._hand_over("disk full: handing over leadership", now):
             return
         if self._primary is not None:
-            self._next_check_at = now + self._limits.snapshot_interval_s
+            self._next_check_at = now + (RETRY_S if core.cannot_write else self._limits.snapshot_interval_s)
             taken = 0 if core.snapshot is None else core.snapshot.index
-            if self._primary.applied_index - taken >= self._limits.snapshot_threshold:
+            if self._primary.applied_index - taken >= self._limits.snapshot_threshold and self._may_ask():
                 self._primary.want_snapshot(self._primary.applied_index)
                 self._snapshot_wanted_at = now
         elif core.role is Role.LEADER and now - self._primary_missing_since >= self._limits.primary_grace_s:
@@ -116,6 +139,52 @@ class StateMachines(Attachments):
             core.transfer(None, now)
         return True
 
+    # -- the size of the log -----------------------------------------------------------------------------------------
+
+    @property
+    def is_snapshot_due(self) -> bool:
+        """Whether the size of the log calls for a snapshot that the primary was not asked for yet."""
+        core, unsaved = self.core, self._unsaved_bytes()
+        if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_ask():
+            return False
+        return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short())
+
+    def _may_ask(self) -> bool:
+        """Whether the last snapshot is dealt with. Until the store names it, the one before it takes room."""
+        return not self._is_saving and self._paused_until is None and self._store.latest_snapshot == self.core.snapshot
+
+    def _unsaved_bytes(self) -> int:
+        """The size of the entries that a snapshot would replace now."""
+        core = self.core
+        saved = core.log.base_index if core.snapshot is None else core.snapshot.index
+        return core.log.bytes_after(saved) - core.log.bytes_after(core.deliverable_index)
+
+    def _is_short(self) -> bool:
+        return self.core.cannot_write or retention.is_short(self._store.room_bytes, self._snapshot_bytes, self._unsaved_bytes())
+
+    def _limit_log(self, now: float) -> None:
+        core, short = self.core, self._is_short()
+        if self._paused_until is not None and now >= self._paused_until:
+            self._paused_until = None
+        if short and self._room_made_after is not core.snapshot:
+            self._room_made_after = core.snapshot
+            core.make_room()
+        named = self._store.latest_snapshot
+        if named is not None and (named, short) != self._discarded_before and self._paused_until is None:
+            self._discarded_before = named, short
+            self._driver.spawn(self._discard_but(named, keeps_previous=not short), "consensus-discard-snapshots")
+        if self._primary is not None and self.is_snapshot_due:
+            self._primary.want_snapshot(core.deliverable_index)
+            self._snapshot_wanted_at = now
+
+    async def _discard_but(self, latest: SnapshotMeta, *, keeps_previous: bool) -> None:
+        try:
+            await self._snapshots.discard_but(latest, keeps_previous)
+        except StorageFull as error:
+            log.warning("older snapshots were not removed: trying again later", extra={"error": str(error)})
+            self._discarded_before, self._paused_until = (None, False), self._clock() + RETRY_S
+            self._driver.wake()
+
     # -- snapshots ---------------------------------------------------------------------------------------------------
 
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
@@ -123,16 +192,27 @@ class StateMachines(Attachments):
         return self._snapshots.read(meta)
 
     async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
-        """Stores a snapshot of the state after ``index``. The log before it may then be removed."""
+        """Stores a snapshot of the state after ``index``. The log before it may then be removed. After ``StorageFull``, all chunks are
+        read, and the state machine is asked again later."""
         meta = self.core.describe_snapshot(index, uuid.uuid4().hex)
         began = self._clock()
-        size = await self._snapshots.save(meta, chunks)
+        wanted_at, self._is_saving = self._snapshot_wanted_at, True
+        try:
+            size = await self._snapshots.save(meta, chunks)
+        except StorageFull as error:
+            log.warning("snapshot not saved: trying again later", extra={"error": str(error)})
+            async for _ in chunks:  # the stream continues after them
+                pass
+            self._paused_until = self._clock() + max(RETRY_S, (self._clock() - began) * RETRY_FACTOR)
+            raise
+        finally:
+            self._snapshot_wanted_at, self._is_saving = None, False
+            self._driver.wake()
         RAFT.observe("raft.snapshot.persist", self._clock() - began)
-        if self._snapshot_wanted_at is not None:
-            RAFT.observe("raft.snapshot.takeSnapshot", self._clock() - self._snapshot_wanted_at)
-            self._snapshot_wanted_at = None
-        self.core.snapshot_saved(meta)
-        self._driver.wake()
+        if wanted_at is not None:
+            RAFT.observe("raft.snapshot.takeSnapshot", self._clock() - wanted_at)
+        self._snapshot_bytes = size
+        self.core.snapshot_saved(meta, size)
         log.info("snapshot saved", extra={"index": meta.index, "term": meta.term, "size_bytes": size})
         return meta
 
@@ -141,8 +221,9 @@ class StateMachines(Attachments):
         return await self._snapshots.begin(meta, size)
 
     async def write_snapshot(self, writer: SnapshotWriter, chunk: bytes) -> None:
-        """Adds a chunk of the leader's snapshot."""
+        """Adds a chunk of the leader's snapshot. It will replace the state, so the primary is asked for none while chunks arrive."""
         await self._snapshots.write(writer, chunk)
+        self._paused_until = self._clock() + RETRY_S
 
     async def install_snapshot(
         self, writer: SnapshotWriter, meta: SnapshotMeta, term: int, leader: PeerId, *, size: int, checksum: int
@@ -152,6 +233,7 @@ class StateMachines(Attachments):
         Raises ``StorageDamaged`` if the data does not have that size and CRC-32.
         """
         await self._snapshots.finish(writer, size, checksum)
+        self._snapshot_bytes = size
         self._driver.deliver([SnapshotInstalled(meta.cluster_id, leader, self.core.id, term, meta=meta)])
 
     def send_snapshot(self, peer: PeerId, meta: SnapshotMeta) -> None:
@@ -168,15 +250,3 @@ class StateMachines(Attachments):
             RAFT.observe("raft.replication.installSnapshot", self._clock() - began, peer_id=peer.node_id)
         self.core.snapshot_sent(peer, delivered=delivered)
         self._driver.wake()
-
-    def snapshot_named(self, write: int, meta: SnapshotMeta) -> None:
-        """The log store will name this snapshot as the latest one when the write with that number is on disk."""
-        self._named_snapshot = write, meta
-
-    def discard_old_snapshots(self) -> None:
-        """Removes older snapshots once the log store names the new one on disk."""
-        if self._named_snapshot is None or self._named_snapshot[0] > self.core.writes_completed:
-            return
-        _, latest = self._named_snapshot
-        self._named_snapshot = None
-        self._driver.spawn(self._snapshots.discard_but(latest), "consensus-discard-snapshots")

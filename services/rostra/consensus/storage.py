@@ -7,6 +7,7 @@ the durable store; the same tests run with both.
 
 from __future__ import annotations
 
+import math
 import uuid
 from collections.abc import Sequence
 from typing import Protocol
@@ -16,7 +17,8 @@ from rostra.errors import RostraError
 
 
 class StorageFull(RostraError):
-    """The disk is full. Nothing was written and nothing is lost. The same writes may be tried again."""
+    """The disk is full. Nothing was written and nothing is lost. The same writes may be tried again. Clients see the text, so it names
+    no path."""
 
 
 class StorageFailed(RostraError):
@@ -33,12 +35,24 @@ class Store(Protocol):
     blocks: bool
     """Whether ``perform`` waits for a disk, and so belongs in a thread."""
 
+    @property
+    def latest_snapshot(self) -> SnapshotMeta | None:
+        """The snapshot that a start would find named. Any thread may read it."""
+        ...
+
+    @property
+    def room_bytes(self) -> float:
+        """The free disk space before the last write; infinity if it is not known. Any thread may read it."""
+        ...
+
     def recover(self) -> Recovered:
         """The stored state. Called once, before all other methods."""
         ...
 
     def perform(self, writes: Sequence[Write]) -> None:
-        """Writes everything to disk, in order, or nothing. Raises ``StorageFull`` or ``StorageFailed``."""
+        """Writes everything to disk, in order, or nothing. Raises ``StorageFull`` or ``StorageFailed``.
+
+        To make room, a store may name a snapshot and compact the log ahead of the rest. Both concern only what is on disk already."""
         ...
 
     def entries(self, low: int, high: int) -> list[Entry]:
@@ -58,13 +72,14 @@ class MemoryStore:
     """Keeps everything in memory, for ``-dev`` and for tests. A test may restart a server on the same object."""
 
     blocks = False
+    room_bytes = math.inf
 
     def __init__(self, store_id: str = "") -> None:
         self._store_id = store_id or str(uuid.uuid4())
         self._hard_state = HardState()
         self._base = (0, 0, 0)
         self._entries: list[Entry] = []
-        self._snapshot: SnapshotMeta | None = None
+        self.latest_snapshot: SnapshotMeta | None = None
 
     def recover(self) -> Recovered:
         index, term, time_ns = self._base
@@ -75,7 +90,7 @@ class MemoryStore:
             base_term=term,
             base_time_ns=time_ns,
             last_index=index + len(self._entries),
-            snapshot=self._snapshot,
+            snapshot=self.latest_snapshot,
             configurations=tuple((e.index, e.data) for e in self._entries if e.kind == EntryKind.CONFIGURATION),
             lengths=[len(entry.data) for entry in self._entries],
         )
@@ -96,7 +111,7 @@ class MemoryStore:
             assert self._base[0] + len(self._entries) + 1 == write.entries[0].index
             self._entries.extend(write.entries)
         if write.snapshot is not None:
-            self._snapshot = write.snapshot
+            self.latest_snapshot = write.snapshot
         if write.compact_to > self._base[0]:
             count = write.compact_to - self._base[0]
             last = self._entries[count - 1]

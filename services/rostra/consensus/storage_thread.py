@@ -5,9 +5,10 @@ The core limits the queue: it accepts no more entries while ``Options.max_unstab
 
 from __future__ import annotations
 
+import contextlib
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from queue import Empty, SimpleQueue
 
 from rostra.consensus.model import Write
@@ -69,18 +70,17 @@ class StorageThread:
     def _take_all(self) -> list[Write] | None:
         """All queued writes, at least one. None when the thread must end."""
         first = self._queue.get()
-        if first is None:
-            return None
-        writes = [first]
-        try:
+        return None if first is None else [first, *self._take_queued()]
+
+    def _take_queued(self) -> list[Write]:
+        writes = []
+        with contextlib.suppress(Empty):
             while (write := self._queue.get_nowait()) is not None:
                 writes.append(write)
             self._queue.put(None)
-        except Empty:
-            pass
         return writes
 
-    def _perform(self, writes: Sequence[Write]) -> bool:
+    def _perform(self, writes: list[Write]) -> bool:
         full = False
         while True:
             try:
@@ -94,6 +94,7 @@ class StorageThread:
                     self._on_full(error)
                 if self._stopping.wait(FULL_RETRY_S):
                     return False
+                writes += self._take_queued()  # one of them may make room
                 continue
             if full:
                 self._on_full(None)

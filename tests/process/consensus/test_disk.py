@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import resource
 import shutil
 import signal
 import subprocess
@@ -11,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import httpx
 import pytest
 
 from ..harness.http import Api
@@ -56,6 +58,11 @@ def server(folder: Path, before: list[str]) -> Iterator[tuple[Running, Api]]:
         api.close()
 
 
+def mounted(disk: Path, size_mib: int) -> list[str]:
+    """The start of a command that has a file system of that size."""
+    return [*OWN_NAMESPACE, "sh", "-c", f'mount -t tmpfs -o size={size_mib}m tmpfs "{disk}" && exec "$@"', "sh"]
+
+
 def nodes(api: Api) -> set[str]:
     return {node["Node"] for node in api.get("/v1/catalog/nodes").json()}
 
@@ -63,8 +70,7 @@ def nodes(api: Api) -> set[str]:
 @pytest.mark.skipif(not may_mount(), reason="no file system can be mounted here")
 def test_a_full_disk_acknowledges_nothing_and_says_so_until_there_is_room(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
-    mounted = [*OWN_NAMESPACE, "sh", "-c", f'mount -t tmpfs -o size={DISK_MIB}m tmpfs "{disk}" && exec "$@"', "sh"]
-    with server(tmp_path, mounted) as (running, api):
+    with server(tmp_path, mounted(disk, DISK_MIB)) as (running, api):
         api.register("before", "127.0.0.1")
         seen = Path(f"/proc/{running.pid}/root") / disk.relative_to("/")  # the disk as that process has it
         filler = seen / "filler"
@@ -75,6 +81,7 @@ def test_a_full_disk_acknowledges_nothing_and_says_so_until_there_is_room(tmp_pa
         answers = [api.put("/v1/catalog/register", {"Node": "refused", "Address": "127.0.0.1"}, within_s=30) for _ in range(3)]
         assert all(answer.status_code >= 429 for answer in answers), [answer.text for answer in answers]
         assert "the disk is full" in answers[-1].text
+        assert str(tmp_path) not in answers[-1].text
         running.wait_for_line(r"\[ERROR\].*disk full: nothing is acknowledged until there is room")
         assert "before" in nodes(api), "what is there is still read"
 
@@ -82,6 +89,31 @@ def test_a_full_disk_acknowledges_nothing_and_says_so_until_there_is_room(tmp_pa
         running.wait_for_line("disk has room again", 30)
         eventually(lambda: api.put("/v1/catalog/register", {"Node": "after", "Address": "127.0.0.1"}).status_code == 200, 20)
         assert {"before", "after"} <= nodes(api)
+
+
+def rewrite(client: httpx.Client, times: int) -> None:
+    """Writes one key with 200 kB again and again."""
+    for number in range(times):
+        answer = client.put("/v1/kv/large", content=b"%8d" % number * 25_000, timeout=30)
+        assert answer.status_code == 200, answer.text
+
+
+@pytest.mark.skipif(not may_mount(), reason="no file system can be mounted here")
+def test_a_key_that_is_rewritten_does_not_fill_a_small_disk(tmp_path: Path) -> None:
+    with server(tmp_path, mounted(tmp_path / "disk", 80)) as (_, api), httpx.Client(base_url=f"http://{api.address}") as client:
+        rewrite(client, 450)
+
+
+def test_a_server_without_a_free_descriptor_writes_and_takes_its_snapshot_later(tmp_path: Path) -> None:
+    with server(tmp_path, []) as (running, api), httpx.Client(base_url=f"http://{api.address}") as client:
+        rewrite(client, 1)
+        limits = resource.prlimit(running.pid, resource.RLIMIT_NOFILE)
+        resource.prlimit(running.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+        rewrite(client, 350)
+        running.wait_for_line("snapshot not saved.*Too many open files", 30)
+        resource.prlimit(running.pid, resource.RLIMIT_NOFILE, limits)
+        running.wait_for_line("snapshot saved", 60)
+        assert running.output.count("catalog: attached to consensus") == 1
 
 
 def threads(pid: int) -> list[str]:

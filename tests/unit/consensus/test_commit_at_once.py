@@ -86,5 +86,4 @@ async def test_a_snapshot_that_is_saved_meanwhile_is_still_named_by_the_next_tur
         snapshot = await near.offer_snapshot(near.applied_index, chunks())
         assert commit(consensus), "before the next turn"
         await consensus.propose([b"later"])
-        assert consensus.state_machines._named_snapshot is not None
-        assert consensus.state_machines._named_snapshot[1] == snapshot
+        assert consensus._store.latest_snapshot == snapshot

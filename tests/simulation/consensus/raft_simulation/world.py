@@ -97,7 +97,7 @@ class Disk:
         """Whether the entry is on disk, itself or in a snapshot."""
         store = self.synced
         base = store._base[0]
-        if index <= base or (store._snapshot is not None and index <= store._snapshot.index):
+        if index <= base or (store.latest_snapshot is not None and index <= store.latest_snapshot.index):
             return True
         return index <= base + len(store._entries) and store.term(index) == term
 
