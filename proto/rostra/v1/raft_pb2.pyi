@@ -348,6 +348,7 @@ class AppendRequest(_message.Message):
     ENTRIES_FIELD_NUMBER: _builtins.int
     ROUND_FIELD_NUMBER: _builtins.int
     READ_GRANT_FIELD_NUMBER: _builtins.int
+    COMMON_LEVEL_FIELD_NUMBER: _builtins.int
     previous_log_index: _builtins.int
     """Index of the entry before the first."""
     previous_log_term: _builtins.int
@@ -356,6 +357,8 @@ class AppendRequest(_message.Message):
     """Leader's commit index."""
     round: _builtins.int
     """Number of the broadcast, increasing. The response has the same number, so that the leader knows which time of sending it confirms."""
+    common_level: _builtins.int
+    """Highest level of commands that every member has told the leader that it understands; 0: not known."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogEntry]:
         """In order, consecutive."""
@@ -373,10 +376,11 @@ class AppendRequest(_message.Message):
         entries: _abc.Iterable[Global___LogEntry] | None = ...,
         round: _builtins.int = ...,
         read_grant: Global___ReadGrant | None = ...,
+        common_level: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read_grant", b"read_grant"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "entries", b"entries", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "common_level", b"common_level", "entries", b"entries", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -929,6 +933,9 @@ class CommitBootstrapRequest(_message.Message):
 
     HELLO_FIELD_NUMBER: _builtins.int
     CONFIGURATION_FIELD_NUMBER: _builtins.int
+    COMMON_LEVEL_FIELD_NUMBER: _builtins.int
+    common_level: _builtins.int
+    """Highest level of commands that every server in it understands; 0: not known."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """The caller's Hello."""
@@ -942,10 +949,11 @@ class CommitBootstrapRequest(_message.Message):
         *,
         hello: _common_pb2.Hello | None = ...,
         configuration: Global___Configuration | None = ...,
+        common_level: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "hello", b"hello"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configuration", b"configuration", "hello", b"hello"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["common_level", b"common_level", "configuration", b"configuration", "hello", b"hello"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -16,7 +16,7 @@ import asyncio
 import logging
 import random
 import uuid
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -75,14 +75,14 @@ class Promises:
         self._promised = configuration
         return None, ""
 
-    def commit(self, configuration: Configuration) -> None:
+    def commit(self, configuration: Configuration, common_level: int = 0) -> None:
         """Writes the configuration as the first entry of the log, unless it is there already."""
         cluster_id = self._consensus.core.cluster_id
         if cluster_id == configuration.cluster_id:
             return
         if cluster_id or self._promised != configuration:
             raise Conflict("this is not the configuration that this server promised")
-        self._consensus.bootstrap_as(configuration)
+        self._consensus.bootstrap_as(configuration, common_level)
 
     def _load(self) -> Configuration | None:
         if self._path is None or not self._path.exists():
@@ -142,9 +142,10 @@ class Bootstrapper:
                 return
         stores = {node_id: PeerId(node_id, status.id.store_id) for node_id, status in statuses.items()} | {own.node_id: own}
         members = [Member(stores[node_id], Suffrage.VOTER, *found[node_id]) for node_id in sorted(found)]
-        await self._propose(Configuration(str(uuid.uuid4()), tuple(members)), [found[node_id][1] for node_id in statuses])
+        levels = {stores[node_id]: status.command_level for node_id, status in statuses.items()} | {own: self._consensus.command_level}
+        await self._propose(Configuration(str(uuid.uuid4()), tuple(members)), [found[node_id][1] for node_id in statuses], levels)
 
-    async def _propose(self, configuration: Configuration, others: Sequence[str]) -> None:
+    async def _propose(self, configuration: Configuration, others: Sequence[str], levels: Mapping[PeerId, int]) -> None:
         """Asks the other servers before this one promises, so that this server can still accept a configuration promised earlier."""
         configuration = self._promises.promised or await self._promised_before(others) or configuration
         for address in others:
@@ -154,10 +155,11 @@ class Bootstrapper:
         _, reason = self._promises.promise(configuration, self._expect)
         if reason:
             raise Conflict(reason)
-        self._promises.commit(configuration)
+        common_level = min(levels.get(peer, 0) for peer in configuration.by_id)
+        self._promises.commit(configuration, common_level)
         log.info("cluster bootstrapped", extra={"cluster": configuration.cluster_id, "servers": len(configuration.members)})
         for address in others:
-            await self._commit(address, configuration)
+            await self._commit(address, configuration, common_level)
 
     async def _promised_before(self, others: Sequence[str]) -> Configuration | None:
         """The configuration that any of the others has promised. This is asked before any server is asked for a new promise. Otherwise one
@@ -191,9 +193,11 @@ class Bootstrapper:
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
 
-    async def _commit(self, address: str, configuration: Configuration) -> None:
+    async def _commit(self, address: str, configuration: Configuration, common_level: int) -> None:
         """Tells a server to write the configuration. If this fails, the server learns the cluster from the leader's first message."""
-        request = raft_pb2.CommitBootstrapRequest(hello=self._peers.hello(), configuration=configuration_to_proto(configuration))
+        request = raft_pb2.CommitBootstrapRequest(
+            hello=self._peers.hello(), configuration=configuration_to_proto(configuration), common_level=common_level
+        )
         async with self._peers.connector.connect(address) as channel:
             try:
                 await RaftServiceStub(channel).CommitBootstrap(request, timeout=CALL_TIMEOUT_S)

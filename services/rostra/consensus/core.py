@@ -123,6 +123,8 @@ class Core:
         self._progress: dict[PeerId, Progress] = {}
         self._levels: dict[PeerId, int] = {}
         """The newest command level that each server understands, as it last said. Kept when the leader changes."""
+        self._common_level = self._written_level = state.common_level
+        """The lowest of those of all members, as the leader knows them; 0 if it lacks one. Every server stores it for the next leader."""
         self._term_start_index = 0
         self._round = 0
         self._asked: Collection[PeerId] = ()
@@ -285,9 +287,9 @@ class Core:
         return [Entry(index, term, kind, time_ns, data) for index, data in enumerate(commands, self.log.last_index + 1)]
 
     def require_level(self, level: int, wall_ns: int, now: float) -> None:
-        """Must be called before commands of that level are proposed. The first time, every member must have told this server that it
-        understands the level. An entry before the commands then raises the level of the cluster, and versions that do not understand it
-        can no longer take part."""
+        """Must be called before commands of that level are proposed. The first time, every member must have told this server, or an
+        earlier leader, that it understands the level. An entry before the commands then raises the level of the cluster, and versions that
+        do not understand it can no longer take part."""
         self._require_active_leadership()
         if level <= self.configuration.level:
             return
@@ -441,14 +443,15 @@ class Core:
             self._emit(events.TransferStarted(target, self.term))
         return target
 
-    def bootstrap(self, configuration: Configuration) -> None:
-        """Writes the first entry of a new cluster. Every server in the configuration must write the same entry (section 4.4)."""
+    def bootstrap(self, configuration: Configuration, common_level: int = 0) -> None:
+        """Writes the first entry of a new cluster. Every server in the configuration must write the same entry (section 4.4).
+        ``common_level``: a command level that all of them understand."""
         if self.log.last_index or self.cluster_id or self.term:
             raise Conflict("this store is not empty: it cannot start a new cluster")
         assert configuration.cluster_id
         assert configuration.voters
         self.cluster_id = configuration.cluster_id
-        self.term = 1
+        self.term, self._common_level = 1, common_level
         entry = Entry(1, 1, int(EntryKind.CONFIGURATION), 0, configuration.encode())
         self.log.append([entry])
         self._use_configuration(1, configuration)
@@ -580,17 +583,17 @@ class Core:
         entries = self.log.take_unwritten(number)
         state = (self.term, self.vote, self.cluster_id, self._promise_goal_s)
         changed = state != self._written_state
-        if not (changed or entries or self._pending_restore or self._pending_snapshot):
+        if not (changed or entries or self._pending_restore or self._pending_snapshot or self._common_level != self._written_level):
             return None
         if self._promise_goal_s != self._written_state[3]:
             self._promise_write = number
         if changed:
             self._state_write = number
-        self._writes_made, self._written_state = number, state
+        self._writes_made, self._written_state, self._written_level = number, state, self._common_level
         restore, snapshot = self._pending_restore, self._pending_restore or self._pending_snapshot
         write = Write(
             number=number,
-            hard_state=HardState(self.term, self.vote, self.commit_index, self._promise_goal_s, self.cluster_id),
+            hard_state=HardState(self.term, self.vote, self.commit_index, self._promise_goal_s, self.cluster_id, self._common_level),
             restore=restore is not None,
             entries=entries,
             snapshot=snapshot,
@@ -828,6 +831,8 @@ class Core:
         self._lease_given_up = False
         self._progress = {}
         self._synchronise_progress(now)
+        if self._common_level:
+            self._levels.update({peer: max(self._levels.get(peer, 0), self._common_level) for peer in self._progress})
         self._heartbeat_at = now
         self._heartbeat_due = True
         index = self.log.last_index + 1
@@ -869,6 +874,7 @@ class Core:
             return
         promise_s = self._hear_leader(request.sender, now)
         self._held_grant.stated(request.term, request.round, request.grant, now)
+        self._common_level = request.common_level
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
         if previous < self.commit_index and entries:
@@ -984,6 +990,7 @@ class Core:
         """Sends each peer the appends that its window allows. Called once in each turn; all appends of a turn belong to one round."""
         if not self._progress:
             return
+        self._common_level = min(self.options.command_level, *[self._levels.get(peer, 0) for peer in self._progress])
         round_ = self._round + 1
         if self._grants:
             self._renew_grants(round_, now)
@@ -1094,6 +1101,7 @@ class Core:
                 commit_index=self.commit_index,
                 entries=entries,
                 grant=self._grants.of(peer),
+                common_level=self._common_level,
             )
         )
         progress.sent(round_, previous + len(entries), size_of(entries), self.commit_index)
@@ -1115,6 +1123,7 @@ class Core:
                 previous_term=term,
                 commit_index=commit_index,
                 grant=None if round_ == NO_ANSWER else self._grants.of(peer),
+                common_level=self._common_level,
             )
         )
 

@@ -541,9 +541,9 @@ class Consensus:
             members = (Member(self.core.id, Suffrage.VOTER, node_name, address),)
         return self.bootstrap_as(Configuration(str(uuid.uuid4()), tuple(sorted(members, key=lambda member: member.id))))
 
-    def bootstrap_as(self, configuration: Configuration) -> str:
-        """Writes an agreed first configuration. It must be the same on every server that it names."""
-        self.core.bootstrap(configuration)
+    def bootstrap_as(self, configuration: Configuration, common_level: int = 0) -> str:
+        """Writes an agreed first configuration, as ``Core.bootstrap``. It must be the same on every server that it names."""
+        self.core.bootstrap(configuration, common_level)
         self.wake()
         return configuration.cluster_id
 

@@ -62,7 +62,8 @@ class AppendRequest(Header, frozen=True, tag=True):
     """Entries after ``previous_index``. Without entries it is a heartbeat or a probe.
 
     ``round`` increases with each turn in which the leader sends appends, so that a response identifies the send time that it confirms.
-    ``NO_ANSWER``: the peer does not respond. ``grant``: the peer's read grant; None ends it.
+    ``NO_ANSWER``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
+    level that every member has told the leader that it understands; 0 if the leader does not know.
     """
 
     round: int
@@ -71,6 +72,7 @@ class AppendRequest(Header, frozen=True, tag=True):
     commit_index: int
     entries: Sequence[Entry] = ()
     grant: ReadGrant | None = None
+    common_level: int = 0
 
     @property
     def is_notice(self) -> bool:

@@ -68,6 +68,7 @@ class HardState(msgspec.Struct, frozen=True):
 
     ``promise_s`` is the longest time for which this store may have promised a leader to grant no vote. After a restart it grants none for
     that long. ``commit_index`` may be too low. It lets a restarted server deliver entries before it hears from a leader.
+    ``common_level`` is the last one that a leader has told (``AppendRequest``). Versions before 0.3 skip it, and forget it.
     """
 
     term: int = 0
@@ -75,6 +76,7 @@ class HardState(msgspec.Struct, frozen=True):
     commit_index: int = 0
     promise_s: float = 0.0
     cluster_id: str = ""
+    common_level: int = 0
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True):

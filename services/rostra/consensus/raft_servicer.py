@@ -39,7 +39,7 @@ class BootstrapPromises(Protocol):
         configuration it only returns the earlier promise."""
         ...
 
-    def commit(self, configuration: Configuration) -> None:
+    def commit(self, configuration: Configuration, common_level: int) -> None:
         """Writes the configuration that all servers have promised. Raises ``Conflict`` if this server promised another one."""
         ...
 
@@ -118,7 +118,7 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
     async def CommitBootstrap(self, request: raft_pb2.CommitBootstrapRequest, context: Any) -> raft_pb2.CommitBootstrapResponse:
         self._check_datacenter(request.hello)
         try:
-            self._bootstrap.commit(configuration_from_proto(request.configuration))
+            self._bootstrap.commit(configuration_from_proto(request.configuration), request.common_level)
         except RostraError as error:
             return raft_pb2.CommitBootstrapResponse(written=False, reason=str(error))
         return raft_pb2.CommitBootstrapResponse(written=True)

@@ -27,7 +27,7 @@ def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
         case messages.AppendRequest():
             body = to.append_request
             body.round, body.previous_log_index, body.previous_log_term = message.round, message.previous_index, message.previous_term
-            body.commit_index = message.commit_index
+            body.commit_index, body.common_level = message.commit_index, message.common_level
             if message.entries:
                 body.entries.extend(_entries_to_proto(message.entries))
             if message.grant is not None:
@@ -124,6 +124,7 @@ def _append_request(head: Head, message: raft_pb2.RaftMessage) -> Message:
         commit_index=check_count(body.commit_index),
         entries=entries,
         grant=_read_grant(body.read_grant) if body.HasField("read_grant") else None,
+        common_level=body.common_level,
     )
 
 

@@ -130,3 +130,16 @@ def test_rolled_in_and_back_before_the_first_use_and_not_after(servers: Servers,
     third.start()
     servers.wait_for_leader()
     eventually(lambda: name in nodes(third), 20)
+
+
+def test_a_majority_is_enough_for_the_first_key_after_a_power_cut(servers: Servers) -> None:
+    servers.all[0].api.register("before", "127.0.0.1")
+    leader = servers.wait_for_leader()
+    for server in servers.all:
+        server.kill()
+    for server in servers.all:
+        if server is not leader:
+            server.start()
+    leader.process = None  # it stays off
+    answer = servers.wait_for_leader().api.put("/v1/kv/a", "first")
+    assert (answer.status_code, answer.json()) == (200, True)

@@ -31,7 +31,10 @@ from rostra.rpc.channels import PlainConnector
 from rostra.rpc.doors import Door
 from rostra.rpc.handlers import Handlers
 from rostra.v1 import common_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
+from rostra.version import COMMAND_LEVEL
 from tests.process.harness.ports import free_port
+
+from .test_catalog_snapshots import until
 
 TIMING = scaled_timing(1)
 
@@ -170,6 +173,24 @@ async def test_nothing_is_written_until_every_named_server_has_promised_and_then
         assert {first.role.consensus.core.cluster_id, second.role.consensus.core.cluster_id} == {""}
         async with serving(tmp_path, 3, members, addresses[2], 3) as third:
             await until_one_cluster(first, second, third)
+
+
+async def test_every_server_stores_the_common_level_with_its_first_entry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No leader has told it: the power may fail before the first election."""
+    monkeypatch.setattr("rostra.consensus.core.Core._may_campaign", lambda _: False)
+    addresses = free_addresses(2)
+    members = [shown(number, address, 2) for number, address in enumerate(addresses, 1)]
+    async with serving(tmp_path, 1, members, addresses[0], 2) as first, serving(tmp_path, 2, members, addresses[1], 2) as second:
+        await until(lambda: all(each.role.consensus.core.log.stable_index for each in (first, second)))
+    for name in ("n1", "n2"):
+        with contextlib.closing(DiskStore(tmp_path / name)) as store:
+            assert store.recover().hard_state.common_level == COMMAND_LEVEL
+
+
+def test_a_promise_that_cannot_be_stored_is_not_given(tmp_path: Path) -> None:
+    promises = Promises(empty(), tmp_path / "missing", 3)
+    assert "cannot store its promise" in promises.promise(FIRST, 3)[1]
+    assert promises.promised is None
 
 
 async def test_a_proposer_that_dies_half_way_is_continued_with_what_was_promised(tmp_path: Path) -> None:

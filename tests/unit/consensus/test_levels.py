@@ -90,6 +90,50 @@ def test_a_server_that_died_does_not_prevent_the_first_use(gone: str) -> None:
     assert leader.core.commit_index == leader.core.log.last_index
 
 
+def after_a_power_cut(cluster: Cluster, *staying_off: str) -> Server:
+    """The leader of the servers that start again."""
+    cluster.queue.clear()
+    cluster.cut.update(staying_off)
+    for server in cluster.servers.values():
+        server.start()
+    return cluster.elect(next(name for name in cluster.servers if name not in staying_off))
+
+
+@pytest.mark.parametrize("staying_off", [("n1", "n2"), ("n4", "n5")])
+def test_a_majority_is_enough_for_the_first_use_after_a_power_cut(staying_off: tuple[str, str]) -> None:
+    cluster = Cluster(5, NEW)
+    cluster.elect("n1")
+    cluster.advance(0.2)
+    leader = after_a_power_cut(cluster, *staying_off)
+    use(leader)
+    assert leader.core.configuration.level == 2
+
+
+def test_an_upgraded_cluster_remembers_the_levels_and_keeps_its_way_back(cluster: Cluster) -> None:
+    for name in cluster.servers:
+        rolled(cluster, name, NEW)
+    cluster.elect("n1")
+    cluster.advance(0.3)
+    rolled(cluster, "n3", Options(command_level=1))
+    cluster.advance(0.3)
+    with pytest.raises(Unsupported, match="server n3 understands level 1"):
+        use(after_a_power_cut(cluster, "n3"))
+    cluster.cut.clear()
+    rolled(cluster, "n3", NEW)
+    cluster.advance(0.3)
+    use(after_a_power_cut(cluster, "n1"))
+
+
+def test_a_member_that_nobody_has_heard_is_not_taken_to_understand_what_the_others_do() -> None:
+    cluster = Cluster(3, NEW)
+    leader = cluster.elect("n1")
+    cluster.advance(0.2)
+    leader.core.change_membership(ChangeAction.ADD_LEARNER, Member(leader.id._replace(node_id="n4"), Suffrage.LEARNER), 1, cluster.now)
+    cluster.advance(0.2)
+    with pytest.raises(Unsupported, match="server n4 does not answer"):
+        use(after_a_power_cut(cluster))
+
+
 def test_a_new_version_can_be_rolled_back_before_the_first_use_and_not_after(cluster: Cluster) -> None:
     for name in ("n2", "n3"):
         rolled(cluster, name, NEW)
