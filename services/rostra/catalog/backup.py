@@ -27,6 +27,9 @@ PART_BYTES: Final = 32 * 1024
 PART_FRAMES: Final = 128
 """A part of a restore ends at the first of both limits. Applying it takes a few milliseconds."""
 FRAMES_AT_ONCE: Final = 64
+SAMPLE_BYTES: Final = 2048
+MAX_PLAIN_BYTES: Final = 768 * 1024
+"""A larger part is always compressed, so that it fits into a command."""
 
 NAMES: Final = {**{row.frame: row.plural for row in RECORDS}, "autopilot": "autopilot"}
 """The names of the frames in the summary of a backup."""
@@ -157,6 +160,14 @@ class PartMaker:
         return self._part(last=True)
 
     def _part(self, *, last: bool) -> RestorePart:
-        part = RestorePart(self._restore_id, self._number, zlib.compress(b"".join(self._held), 1), last)
+        part = RestorePart(self._restore_id, self._number, _packed(b"".join(self._held)), last)
         self._held, self._size, self._number = [], 0, self._number + 1
         return part
+
+
+def _packed(frames: bytes) -> bytes:
+    """The frames in zlib's format. A large value stays as it is if a sample shows that it is compressed or encrypted already: an attempt
+    would take nine tenths of the time of its restore."""
+    sample = frames[len(frames) // 2 :][:SAMPLE_BYTES]
+    is_dense = PART_BYTES < len(frames) <= MAX_PLAIN_BYTES and len(zlib.compress(sample, 1)) >= len(sample)
+    return zlib.compress(frames, 0 if is_dense else 1)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import zlib
 from collections.abc import Iterator, Sequence
+from random import Random
 from typing import Any
 
 import pytest
@@ -19,9 +20,10 @@ from rostra.catalog.state import CatalogState
 from rostra.errors import Conflict
 from rostra.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.model.catalog import SERF_HEALTH, HealthStatus, RestorePart
+from rostra.model.keys import Transaction
 from rostra.model.topics import NODES, SERVICES, Topic, TopicKind
 
-from .helpers import ID_1, ID_2, Book, alive, check, content, load, registration, save, service
+from .helpers import ID_1, ID_2, Book, alive, check, content, load, op, registration, save, service
 from .test_snapshot import COMMANDS, REQUESTS, TOPICS
 
 
@@ -227,3 +229,14 @@ def test_a_backup_with_records_that_no_door_would_take_is_refused() -> None:
     book.state.store.set_service(key, service("web", port=99_999))
     with pytest.raises(BadSnapshot, match=r"Service\.Port 99999 is not a port"):
         parts_of(file_of(book.state))
+
+
+def test_only_values_that_become_smaller_are_compressed_for_a_restore() -> None:
+    dense, source, target = Random(1).randbytes(80_000), Book(), Book()
+    values = {b"dense": dense + bytes(20_000), b"plain": b"text " * 20_000}
+    source.ok(Transaction(tuple(op("set", key, value) for key, value in values.items())))
+    first, second = parts_of(file_of(source.state))
+    assert len(first.frames) > 100_000, "the sample decides, although the end is all zeros"
+    assert len(second.frames) < 2000
+    restore(target, file_of(source.state))
+    assert {key: target.state.store.keys.get(key).value for key in values} == values
