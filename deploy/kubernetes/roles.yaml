@@ -133,7 +133,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          resources: *resources
+          resources:
+            requests: {cpu: 50m, memory: 96Mi}
+            limits: {memory: 1Gi}  # for 400 MB of data: docs/guides/operations.md, "How big a machine"
           securityContext: *confined
           volumeMounts: *mounts
         - name: local

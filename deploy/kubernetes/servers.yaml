@@ -132,7 +132,7 @@ spec:
             failureThreshold: 60
           resources:
             requests: {cpu: 250m, memory: 256Mi}
-            limits: {memory: 1Gi}
+            limits: {memory: 1Gi}  # for 400 MB of data: docs/guides/operations.md, "How big a machine"
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -154,7 +154,7 @@ class LmdbStore:
                 values = cursor.iternext(keys=False) if cursor.set_range(_KEY.pack(base_index + 1)) else ()
                 lengths = [max(0, len(value) - _ENTRY.size - _CHECKSUM.size) for value in values]
             configurations = [
-                (_KEY.unpack(key)[0], _checked(key, bytes(value), "configuration"))
+                (_KEY.unpack(key)[0], _checked(bytes(key), bytes(value), "configuration"))
                 for key, value in transaction.cursor(db=self._file.configurations)
             ]
         if len(lengths) < last_index - base_index:
