@@ -1164,6 +1164,10 @@ class Core:
             candidate = self.log.last_index_of_term_up_to(response.conflict_term, progress.next_index - 1)
             if self.log.term(candidate) == response.conflict_term:
                 next_index = candidate + 1
+        if next_index <= progress.match_index:
+            # The peer lacks entries that it had acknowledged: an older copy of its store was put back. The thesis assumes that this never
+            # happens, and would repeat the same append until the next election. A lower match index takes no commit back.
+            progress.match_index = 0
         progress.become_probe(min(next_index, self.log.last_index + 1), self._round)
         self._emit(events.PeerStateChanged(response.sender, progress.state.value, progress.next_index))
 
