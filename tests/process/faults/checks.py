@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+import math
 import re
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from .history import Call, Fault, History, Kind
+from .schedule import DISKS, NETWORK, PUT_BACK
 
-CLEAR: Final = re.compile(r"(5\d\d|429) \S")
-
-# Both are of a machine that is not overrun; where it was, as much longer.
-DEAD_LIMIT_S: Final = 15.0
-"""From a client's end until no healthy agent names it in DNS. Two real Consul agents need about 6 s in a pool of three."""
+CLEAR: Final = re.compile(r"(5\d\d|429) \S|403 .*no server answers")
+NO_ROOM: Final = re.compile(r"429 .*(disk|space)", re.IGNORECASE)
+SESSION_LIVES: Final = "its session lives"
+"""The problem of a lost lock whose session has not ended."""
 WAKE_LIMIT_S: Final = 5.0
-"""From an acknowledged change until a watch of it has returned, where nothing is wrong."""
+"""From an acknowledged change until a watch of it has returned, where nothing is wrong. Longer on an overrun machine."""
 
 
 def reads_are_linearizable(history: History) -> list[str]:
@@ -24,15 +25,20 @@ def reads_are_linearizable(history: History) -> list[str]:
 
     The log index at which a read saw its value orders everything. A call must not see an older index than one that ended before it
     began; a write that was acknowledged has an index beyond all that was seen before it began, even if nobody ever read its value.
+    After storage was put back, the order continues from the copy, and only stale reads may show what was undone, until the fault is over.
     """
     problems = []
-    for register, calls in _by_subject(history.of(Kind.READ, Kind.WATCH, Kind.WRITE)).items():
-        seen = [call for call in history.of(Kind.READ, Kind.STALE_READ, Kind.WATCH) if call.subject == register and call.is_certain]
-        positions, twice = _positions(seen)
-        problems += twice
-        problems += _from_the_future(register, seen, calls)
-        problems += _goes_back([call for call in calls if call.is_certain], positions)
-    return problems
+    put_back = [fault for fault in history.faults if fault.name == PUT_BACK]
+    for era in history.eras(Kind.READ, Kind.STALE_READ, Kind.WATCH, Kind.WRITE):
+        for register, calls in _by_subject(era).items():
+            fresh = [call for call in calls if call.kind is not Kind.STALE_READ]
+            stale = [call for call in calls if call.kind is Kind.STALE_READ and not _is_troubled(put_back, call.began_s, call.ended_s)]
+            seen = [call for call in fresh + stale if call.kind is not Kind.WRITE and call.is_certain]
+            positions, twice = _positions(seen)
+            problems += twice
+            problems += _from_the_future(register, seen, fresh)
+            problems += _goes_back([call for call in fresh if call.is_certain], positions)
+    return list(dict.fromkeys(problems))
 
 
 def _positions(seen: Iterable[Call]) -> tuple[dict[str, int], list[str]]:
@@ -49,7 +55,7 @@ def _from_the_future(register: str, seen: Iterable[Call], calls: Iterable[Call])
     begun = {call.value: call.began_s for call in calls if call.kind is Kind.WRITE}
     for call in seen:
         if call.value and call.value not in begun:
-            yield f"{register} had a value that nobody wrote: {call.value!r}"
+            yield f"{call} saw a value of {register} that nobody wrote, or that was rolled back"
         elif call.value and begun[call.value] > call.ended_s:
             yield f"{call} saw what was not written yet"
 
@@ -114,27 +120,92 @@ def watches_wake_in_time(history: History) -> list[str]:
 
 
 def dns_forgets_the_dead(history: History, addresses: Mapping[str, str]) -> list[str]:
-    """``addresses``: those of the clients, by name. Who has been dead for long is not in an answer."""
+    """``addresses``: those of the agents, by name. A node that every agent has shown as dead is in no answer until it starts again."""
+    return [
+        f"{call} names {absence.agent}, which all knew to be dead since {absence.known_s:.2f}"
+        for absence in history.absences
+        for call in history.of(Kind.DNS)
+        if absence.known_s < call.began_s and call.ended_s < absence.until_s and addresses[absence.agent] in call.value.split()
+    ]
+
+
+def nothing_acknowledged_is_lost(history: History, catalogs: Mapping[str, set[str]], asked_s: float = math.inf) -> list[str]:
+    """``catalogs``: the names of all nodes, as each agent had them when it was asked. Those that a rollback undid must be gone."""
+    standing = history.eras(Kind.REGISTER)[-1]
+    kept = [call.subject for call in standing if call.is_certain and call.ended_s < asked_s]
+    undone = sorted({call.subject for call in history.of(Kind.REGISTER)} - {call.subject for call in standing})
     problems = []
-    for fault in history.faults:
-        if fault.name != "kill a client":
-            continue
-        (name,) = fault.agents
-        for call in history.of(Kind.DNS):
-            is_late = call.began_s > fault.began_s + DEAD_LIMIT_S * history.pressure and call.ended_s < fault.mended_s
-            if is_late and addresses[name] in call.value.split():
-                problems.append(f"{call} names {name}, dead since {fault.began_s:.2f}")
+    for agent, nodes in catalogs.items():
+        problems += [f"{agent} lacks {node}, which was acknowledged" for node in kept if node not in nodes]
+        problems += [f"{agent} has {node}, which was rolled back" for node in undone if node in nodes]
     return problems
 
 
-def nothing_acknowledged_is_lost(history: History, catalogs: Mapping[str, set[str]]) -> list[str]:
-    """``catalogs``: the names of all nodes, as each agent has them at the end."""
-    kept = [call.subject for call in history.of(Kind.REGISTER) if call.is_certain]
-    return [f"{agent} lacks {node}, which was acknowledged" for agent, nodes in catalogs.items() for node in kept if node not in nodes]
+def possible_values(history: History, asked_s: float) -> dict[str, set[str]]:
+    """What a read that begins at ``asked_s`` may see of each register, key and token: the last change that was acknowledged and not rolled
+    back, a later one, or one whose outcome is unknown. The empty text stands for "does not exist"."""
+    possible: dict[str, set[str]] = defaultdict(lambda: {""})
+    for subject, calls in _by_subject(history.eras(Kind.WRITE, Kind.TOKEN)[-1]).items():
+        done = [call.value for call in calls if call.is_certain and call.ended_s < asked_s]
+        possible[subject] = {done[-1] if done else ""} | {call.value for call in calls if not call.is_certain or call.ended_s >= asked_s}
+    return possible
+
+
+def differences(agent: str, expected: Mapping[str, Collection[str]], seen: Mapping[str, str]) -> list[str]:
+    """``expected``: the right answers to each question. A question without an answer is answered wrongly."""
+    return [
+        f"at {agent}, {question}: expected {' or '.join(map(repr, sorted(right)))}, seen {seen.get(question)!r}"
+        for question, right in expected.items()
+        if seen.get(question) not in right
+    ]
+
+
+def locks_have_one_holder(history: History) -> list[str]:
+    """A session takes a lock once. So no other one holds it between two moments at which it did, or takes it while the session lives."""
+    problems = []
+    for era in history.eras(Kind.HOLD):
+        for calls in _by_subject(era).values():
+            last = {call.value: call for call in calls}
+            longest: Call | None = None
+            firsts = {call.value: call for call in reversed(calls)}
+            for first in sorted(firsts.values(), key=lambda call: call.ended_s):
+                if longest is not None and first.ended_s < longest.began_s:
+                    problems.append(f"two holders: {first}, and still {longest}")
+                if longest is None or last[first.value].began_s > longest.began_s:
+                    longest = last[first.value]
+    taken = [loss for loss, _ in _losses(history) if loss.problem == SESSION_LIVES]
+    return list(dict.fromkeys(problems)) + [f"two holders: {loss}" for loss in taken]
+
+
+def living_holders_keep_locks(history: History) -> list[str]:
+    """A holder may lose its lock only if a fault hit its own agent or the network, so that gossip could take the node for dead."""
+    problems = []
+    for loss, held in _losses(history):
+        reasons = [fault for fault in history.faults if fault.name in NETWORK or (loss.agent in fault.agents and fault.name not in DISKS)]
+        if not _is_troubled(reasons, held.began_s, loss.ended_s):
+            problems.append(f"{loss}, although no fault hit {loss.agent} or the network since {held.began_s:.2f}")
+    return problems
+
+
+def _losses(history: History) -> Iterator[tuple[Call, Call]]:
+    """Each loss of a lock, with the last call that showed it as held. Without locks whose taking was rolled back."""
+    holds = history.of(Kind.HOLD)
+    for loss in history.of(Kind.LOSS):
+        own = [call for call in holds if call.value == loss.value]
+        if not any(each.copied_s < own[0].ended_s and own[0].began_s < each.put_back_s < loss.ended_s for each in history.rollbacks):
+            yield loss, own[-1]
+
+
+def the_log_leaves_room(history: History) -> list[str]:
+    """The data is a few MB, however often it is rewritten. So no write is refused for lack of room, unless a fault filled a disk."""
+    filled = [fault for fault in history.faults if fault.name in DISKS]
+    refused = [call for call in history.calls if NO_ROOM.match(call.problem)]
+    return [f"{call}, although nobody else filled a disk" for call in refused if not _is_troubled(filled, call.began_s, call.ended_s)]
 
 
 def errors_are_clear(history: History) -> list[str]:
-    """What is answered in trouble is a server's error with a text, or when to come back (429), never that the caller is wrong."""
+    """What is answered in trouble is a server's error with a text, or when to come back (429), never that the caller is wrong. Only
+    an agent that has not seen a token since its start refuses it, and says that no server answers."""
     problems = [call for call in history.calls if call.problem[:1].isdigit()]
     return [f"{call} is no clear error" for call in problems if not CLEAR.match(call.problem)]
 

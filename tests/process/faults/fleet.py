@@ -1,8 +1,14 @@
-"""Servers and clients of one datacenter, each on a host of its own, and what may be done to each of them."""
+"""Servers and clients of one datacenter, each on a host of its own, and what may be done to each of them.
+
+Two faults may hit the same agent. So each state is a context, and the agent stays in it until the last fault has left it.
+"""
 
 from __future__ import annotations
 
 import contextlib
+import json
+import os
+import shutil
 import signal
 import subprocess
 from collections.abc import Iterator, Sequence
@@ -11,33 +17,32 @@ from typing import Final
 
 import httpx
 
-from ..harness.http import PLAIN
+from ..harness.http import PLAIN, Json
 from ..harness.lan import Host, Lan
+from ..harness.program import Program
 from ..harness.running import Running
 from ..harness.waiting import eventually
+from . import access
+from .services import FIRST_PORT, Services
 
-SERVICE: Final = "web"
-"""What every client offers."""
-
-DISK_BYTES: Final = 96 * 1024 * 1024
+DISK_BYTES: Final = 300_000_000
 START_LIMIT_S: Final = 60.0
-LEAVE_LIMIT_S: Final = 60.0
 TIMING: Final = "performance { raft_multiplier = 1 }"
-ACCESS: Final = """acl { enabled = true default_policy = "deny" down_policy = "extend-cache"
-  tokens { initial_management = "for-all" agent = "for-all" default = "for-all" } }"""
-"""Every request is checked. The agents use their token for callers that have none."""
+HTTP_PORT: Final = 8500
+BALLAST: Final = "ballast"
 
 
 class Agent:
-    """One node. Its process comes and goes; its folder and its command stay."""
+    """One node. Its process comes and goes; its folder and its command stay. ``log`` has the output of every process that has ended."""
 
-    def __init__(self, host: Host, folder: Path, *, is_server: bool, flags: Sequence[str]) -> None:
+    def __init__(self, host: Host, program: Program | None, folder: Path, flags: Sequence[str]) -> None:
         self.host = host
         self.name = host.name
         self.folder = folder
         self.data = folder / "data"
-        self.is_server = is_server
-        self.http = f"http://{host.client_address}:8500"
+        self.log = folder / f"{host.name}.log"
+        self.http = f"http://{host.client_address}:{HTTP_PORT}"
+        self._program = host.program(program)
         self._command = [
             "agent",
             f"-node={host.name}",
@@ -46,123 +51,162 @@ class Agent:
             f"-client={host.client_address}",
             "-retry-interval=1s",
             f"-hcl={TIMING}",
-            f"-hcl={ACCESS}",
+            f"-hcl={access.settings_of(host.name)}",
             *flags,
         ]
         self._process: Running | None = None
+        self._offs = self._pauses = self._fills = 0
+
+    @property
+    def is_on(self) -> bool:
+        """Whether it should run."""
+        return self._offs == 0
 
     @property
     def is_up(self) -> bool:
         return self._process is not None and self._process.is_running
 
-    @property
-    def output(self) -> str:
-        return "" if self._process is None else self._process.output
+    def supervise(self) -> None:
+        """A process may refuse to start on a full disk, and is started again when there is room. It must not end for any other reason."""
+        if self._process is None or self.is_up or not self.is_on:
+            return
+        code, output = self._process.wait(), self._process.output
+        has_refused = "No space left" in output and not self._process.lines
+        assert has_refused, f"{self.name} ended by itself with {code}:\n{output[-2000:]}"
+        if not self._fills:
+            self.kill()
+            self.start()
 
     def start(self) -> None:
-        assert not self.is_up
-        self._process = Running(self.host.program(), self.folder, self._command)
+        assert self._process is None
+        self._process = Running(self._program, self.folder, self._command)
 
     def kill(self) -> None:
         if self._process is not None:
             self._process.kill()
+            with self.log.open("a") as log:
+                log.write(f"{self._process.output}\n--- the process has ended\n")
+            self._process = None
 
-    def pause(self) -> None:
+    @contextlib.contextmanager
+    def off(self, *, gently: bool = False) -> Iterator[Running | None]:
+        """Ends the process with SIGKILL, and starts a new one on leaving. ``gently`` sends SIGTERM instead, at which a server stops and a
+        client leaves; the caller waits for the end of the process, which is given to it."""
+        self.supervise()
+        process = self._process
+        self._offs += 1
+        if gently:
+            self._send(signal.SIGTERM)
+        else:
+            self.kill()
+        yield process
+        self._offs -= 1
+        if self.is_on:
+            self.kill()
+            self.start()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        self._pauses += 1
         self._send(signal.SIGSTOP)
-
-    def resume(self) -> None:
-        self._send(signal.SIGCONT)
-
-    def stop(self) -> int:
-        """SIGTERM: a server stops, a client leaves. The exit code."""
-        self._send(signal.SIGTERM)
-        assert self._process is not None
-        return self._process.wait(LEAVE_LIMIT_S)
+        yield
+        self._pauses -= 1
+        if not self._pauses:
+            self._send(signal.SIGCONT)
 
     def _send(self, number: signal.Signals) -> None:
-        assert self._process is not None
-        self._process.send(number)
+        if self._process is not None and self.is_up:
+            self._process.send(number)
 
-    def fill_disk(self) -> None:
-        """Until there is no byte left for anybody."""
-        with self._ballast.open("wb", buffering=0) as file, contextlib.suppress(OSError):
-            while file.write(bytes(1 << 16)):
-                pass
+    @contextlib.contextmanager
+    def disk_full(self) -> Iterator[None]:
+        """No byte is left for anybody on entering."""
+        self._fills += 1
+        self._fill()
+        yield
+        self._fills -= 1
+        if not self._fills:
+            (self.data / BALLAST).unlink()
 
-    def empty_disk(self) -> None:
-        self._ballast.unlink(missing_ok=True)
+    def _fill(self) -> None:
+        with (self.data / BALLAST).open("ab", buffering=0) as file:
+            with contextlib.suppress(OSError):  # quicker than writing, but the agent may have taken some of the room meanwhile
+                os.posix_fallocate(file.fileno(), file.tell(), shutil.disk_usage(self.data).free)
+            with contextlib.suppress(OSError):
+                while file.write(bytes(1 << 16)):
+                    pass
 
-    @property
-    def _ballast(self) -> Path:
-        return self.data / "ballast"
+    def copy_data(self) -> None:
+        """The process must be paused or off."""
+        _copy(self.data, self.folder / "copy")
 
-    def get(self, path: str, within_s: float = 5.0) -> httpx.Response:
-        return httpx.get(f"{self.http}{path}", timeout=within_s, **PLAIN)
+    def put_data_back(self) -> None:
+        """The process must be off."""
+        for path in self.data.iterdir():
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        _copy(self.folder / "copy", self.data)
+        shutil.rmtree(self.folder / "copy")
+        if self._fills:
+            self._fill()
+
+    def operate(self, method: str, path: str, body: Json = None) -> httpx.Response:
+        """A request of the operator, which must succeed."""
+        answer = httpx.request(method, f"{self.http}{path}", json=body, headers=access.acting_as("operator"), timeout=30.0, **PLAIN)
+        assert answer.status_code == 200, f"{path} at {self.name}: {answer.status_code} {answer.text}"
+        return answer
 
 
 class Fleet:
-    """All of them; ``lan`` is what lies between. ``folder`` is theirs alone."""
+    """All of them; ``lan`` is what lies between. ``folder`` is theirs alone. ``program`` is their rostra, if not this one."""
 
-    def __init__(self, lan: Lan, folder: Path) -> None:
+    def __init__(self, lan: Lan, folder: Path, program: Program | None = None) -> None:
         self.lan = lan
+        self.folder = folder
+        self.services = Services(lan.own_address)
         hosts = lan.hosts.values()
         servers = [host for host in hosts if host.name.startswith("s")]
         join = [f"-retry-join={host.address}" for host in servers]
-        self.servers = [
-            Agent(host, folder / host.name, is_server=True, flags=["-server", f"-bootstrap-expect={len(servers)}", *join])
-            for host in servers
-        ]
-        service = f'service {{ name = "{SERVICE}", id = "{SERVICE}", port = 80 }}'
+        flags = ["-server", f"-bootstrap-expect={len(servers)}", *join]
+        self.servers = [Agent(host, program, folder / host.name, flags) for host in servers]
         self.clients = [
-            Agent(host, folder / host.name, is_server=False, flags=[f"-hcl={service}", *join]) for host in hosts if host not in servers
+            Agent(host, program, folder / host.name, [self._first_instance(host.name), *join]) for host in hosts if host not in servers
         ]
         self.all = [*self.servers, *self.clients]
 
-    def __getitem__(self, name: str) -> Agent:
-        return next(agent for agent in self.all if agent.name == name)
+    def _first_instance(self, node: str) -> str:
+        """The flag that gives it to the agent."""
+        file = self.folder / f"service-of-{node}.json"
+        file.write_text(json.dumps({"service": self.services.definition(node, FIRST_PORT)}))
+        self.services.deployed.add(f"{node}:{FIRST_PORT}")
+        return f"-config-file={file}"
+
+    @property
+    def living(self) -> list[Agent]:
+        return [agent for agent in self.all if agent.is_on]
 
     @contextlib.contextmanager
     def running(self) -> Iterator[Fleet]:
-        """Started and whole on entering; ended on leaving, whatever state it is in. Every server has a small disk of its own."""
+        """Started on entering, with all tokens; ended on leaving, whatever state it is in. Every agent has a small disk of its own."""
         with contextlib.ExitStack() as stack:
-            for server in self.servers:
-                server.data.mkdir(parents=True)
-                _mount(server.data)
-                stack.callback(_unmount, server.data)
+            stack.enter_context(self.services.running())
             for agent in self.all:
-                agent.start()
+                agent.data.mkdir(parents=True)
+                _mount(agent.data)
+                stack.callback(_unmount, agent.data)
                 stack.callback(agent.kill)
-            self.wait_until_whole()
+            for server in self.servers:
+                server.start()
+            first = self.servers[0]
+            eventually(lambda: first.operate("GET", "/v1/acl/token/self"), START_LIMIT_S, "the operator's token is valid")
+            for path, body in access.first_requests(agent.name for agent in self.all):
+                first.operate("PUT", path, body)
+            for client in self.clients:
+                client.start()
             yield self
 
-    def leader(self) -> Agent | None:
-        """The server that a majority takes for the leader, where it is to be found out."""
-        named = []
-        for server in self.servers:
-            with contextlib.suppress(httpx.HTTPError, ValueError):
-                named.append(str(server.get("/v1/status/leader", 1.0).json()).rpartition(":")[0])
-        return next((each for each in self.servers if named.count(each.host.address) > len(self.servers) // 2), None)
 
-    def wait_until_whole(self, within_s: float = START_LIMIT_S) -> str:
-        """Until every agent sees every other alive, and all services pass everywhere. What was last wanting, if anything was."""
-        names = {agent.name for agent in self.all}
-        wanted = {client.host.address: client.name for client in self.clients}
-        wanting = ""
-
-        def is_whole(agent: Agent) -> bool:
-            nonlocal wanting
-            assert agent.is_up, f"{agent.name} ended by itself:\n{agent.output[-4000:]}"
-            members = agent.get("/v1/agent/members").json()
-            lost = sorted(names - {member["Name"] for member in members if member["Status"] == 1})
-            passing = {entry["Node"]["Address"] for entry in agent.get(f"/v1/health/service/{SERVICE}?passing").json()}
-            failing = sorted(name for address, name in wanted.items() if address not in passing)
-            if lost or failing:
-                wanting = f"{agent.name} sees not alive: {' '.join(lost) or 'nobody'}, not passing: {' '.join(failing) or 'nobody'}"
-            return not lost and not failing
-
-        for agent in self.all:
-            eventually(lambda agent=agent: is_whole(agent), within_s, f"{agent.name} sees all alive and passing")
-        return wanting
+def _copy(source: Path, target: Path) -> None:
+    subprocess.run(["cp", "-a", f"{source}/.", str(target)], check=True, timeout=60)
 
 
 def _mount(folder: Path) -> None:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import enum
 import time
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field, replace
+from typing import Final
 
 from ..harness.pressure import stretched
 
@@ -18,13 +20,19 @@ class Kind(enum.Enum):
     STALE_READ = "stale read"
     WATCH = "watch"
     DNS = "dns"
+    TOKEN = "change of a token"
+    HOLD = "lock is held"
+    LOSS = "lock is lost"
+
+
+CHANGES: Final = (Kind.REGISTER, Kind.WRITE, Kind.TOKEN)
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
     """One call to one agent. Seconds since the run began.
 
-    ``subject`` is the node that it is about. ``is_certain``: it was answered as done; a write that was not may have been done all the
+    ``subject`` is the node, key, token or lock. ``is_certain``: it was answered as done; a write that was not may have been done all the
     same. ``value`` is what was written or seen, ``position`` the log index that a read saw it at (0: none).
     """
 
@@ -38,11 +46,15 @@ class Call:
     position: int = 0
     problem: str = ""
 
+    def __str__(self) -> str:
+        outcome = " ".join(filter(None, [repr(self.value), self.position and f"at index {self.position}", self.problem]))
+        return f"[{self.began_s:.2f} to {self.ended_s:.2f} s at {self.agent}: {self.kind.value}, {self.subject}: {outcome}]"
+
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Something bad, from its beginning until it was mended and the members had found each other again; ``wanting`` is the last thing
-    that was not yet as it should be after mending."""
+    """Something bad, from its beginning until it was mended and every agent told the truth again; ``wanting`` is the last thing that was
+    not yet as it should be after mending. ``agents`` are the victims."""
 
     name: str
     agents: tuple[str, ...]
@@ -50,6 +62,43 @@ class Fault:
     mended_s: float
     whole_s: float
     wanting: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Absence:
+    """A time in which an agent was off, and every living agent had already shown that."""
+
+    agent: str
+    known_s: float
+    until_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    """The data folders of all servers were copied at one moment, and replaced by these copies at a later one."""
+
+    copied_s: float
+    put_back_s: float
+
+    def undoes(self, call: Call) -> bool:
+        """Whether the call was done, and all of it between the two moments."""
+        return call.is_certain and self.copied_s < call.began_s and call.ended_s < self.put_back_s
+
+    def before(self, calls: Iterable[Call]) -> Iterator[Call]:
+        """The calls as they count for the storage that was thrown away."""
+        for call in calls:
+            if call.ended_s < self.put_back_s:
+                yield call
+            elif call.kind in CHANGES and call.began_s <= self.put_back_s:
+                yield replace(call, is_certain=False)
+
+    def after(self, calls: Iterable[Call]) -> Iterator[Call]:
+        """The calls as they count for the storage that was put back. A change that was under way at either moment may be in it."""
+        for call in calls:
+            if call.ended_s < self.copied_s or call.began_s > self.put_back_s:
+                yield call
+            elif call.kind in CHANGES and not self.undoes(call):
+                yield replace(call, is_certain=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +111,17 @@ class Shift:
 
 @dataclass
 class History:
-    """Calls in order of their end, faults and shifts in order. ``pressure``: how overrun the machine was at its worst (1: not at all)."""
+    """Calls in order of their end, all else in order. ``under_way``: changes that are sent and not answered yet. ``pressure``: how overrun
+    the machine was at its worst (1: not at all)."""
 
     began: float = field(default_factory=time.monotonic)
     calls: list[Call] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     shifts: list[Shift] = field(default_factory=list)
     pressure: float = 1.0
+    under_way: list[Call] = field(default_factory=list)
+    absences: list[Absence] = field(default_factory=list)
+    rollbacks: list[Rollback] = field(default_factory=list)
 
     def now_s(self) -> float:
         return time.monotonic() - self.began
@@ -78,3 +131,12 @@ class History:
 
     def of(self, *kinds: Kind) -> list[Call]:
         return [call for call in self.calls if call.kind in kinds]
+
+    def eras(self, *kinds: Kind) -> list[list[Call]]:
+        """One list of calls for each state of the storage, up to the next rollback. Within one list, indexes never go back."""
+        calls = self.of(*kinds) + [call for call in self.under_way if call.kind in kinds]
+        eras = []
+        for rollback in self.rollbacks:
+            eras.append(list(rollback.before(calls)))
+            calls = list(rollback.after(calls))
+        return [*eras, calls]

@@ -1,185 +1,173 @@
-"""A steady load on every agent: registrations, writes and reads of a few registers, watches that move between agents, look-ups in DNS."""
+"""A steady load on every agent: registrations, writes and reads of a few registers, large values, watches that move between agents,
+look-ups in DNS, tokens that come and go, and locks."""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import random
-from collections.abc import AsyncIterator, Collection, Coroutine, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
-from typing import Any, Final
+from typing import Final
 
-import dns.asyncquery
-import dns.exception
-import dns.message
-import dns.rdatatype
-import httpx
+from . import access
+from .calls import AFTER_FAILURE_S, KEYS, Calls
+from .fleet import Agent, Fleet
+from .history import History, Kind
+from .locks import HOLDS_S, Contender
+from .values import SIZE_MAX, value_of
 
-from ..harness.http import PLAIN
-from .fleet import SERVICE, Agent, Fleet
-from .history import Call, History, Kind
-
-REGISTERS: Final = 4
-CALL_LIMIT_S: Final = 12.0
+REGISTERS: Final = tuple(f"register-{number}" for number in range(4))
+LARGE: Final = tuple(f"{KEYS}{number}" for number in range(6))
+FLOODED: Final = (f"{KEYS}flooded-0", f"{KEYS}flooded-1")
+SIZES: Final = (10_000, 30_000, 100_000, 200_000, 400_000, SIZE_MAX)
+TOKENS: Final = 2
+"""So many stay valid; the oldest is deleted when there are more."""
+VALID: Final = "valid"
+TOKEN_USES: Final = (f"/v1/health/service/{access.SERVICE}", "/v1/kv/none")
+"""An agent answers the first from its own view, with the rights that it remembers. It asks a server for the second."""
 WATCH_S: Final = 600
-DNS_LIMIT_S: Final = 3.0
-PAUSE_S: Final = 0.04
-AFTER_FAILURE_S: Final = 0.2
 
 
 class Load:
     """Whom it asks follows ``favourites``: half of all calls go there, where there are any. ``pause_s`` is between two reads."""
 
-    def __init__(self, fleet: Fleet, history: History, rng: random.Random, pause_s: float = PAUSE_S) -> None:
+    def __init__(self, fleet: Fleet, history: History, calls: Calls, rng: random.Random, pause_s: float) -> None:
         self._fleet = fleet
         self._history = history
+        self._calls = calls
         self._rng = rng
         self._pause_s = pause_s
         self.favourites: Sequence[Agent] = ()
-        self.written: dict[str, str] = {}
-        """Each register's last value that was acknowledged."""
+        self.tokens: list[str] = []
+        """The names of those that were made and not deleted."""
+        self._numbers = itertools.count(1)
         self._watched: dict[str, str] = {}
         self._news = asyncio.Event()
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Load]:
         """From entering to leaving."""
-        limits = httpx.Limits(max_connections=None, max_keepalive_connections=100)
-        async with httpx.AsyncClient(timeout=CALL_LIMIT_S, **PLAIN, limits=limits) as self._http:
-            names = [f"register-{number}" for number in range(REGISTERS)]
-            writing: list[Coroutine[Any, Any, None]] = [self._register(f"{number}") for number in range(2)]
-            writing += [self._write(name) for name in names]
-            reading: list[Coroutine[Any, Any, None]] = [self._watch(name) for name in names]
-            reading += [self._read(names) for _ in range(3)]
-            reading += [self._look_up() for _ in range(2)]
-            async with asyncio.TaskGroup() as tasks:
-                self._writers = [tasks.create_task(each) for each in writing]
-                readers = [tasks.create_task(each) for each in reading]
-                try:
-                    yield self
-                finally:
-                    await _end([*self._writers, *readers])
+        writing = [self._register(), self._register(), self._store(), self._renew_tokens(), *map(self._write, REGISTERS)]
+        others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
+        others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
+        async with asyncio.TaskGroup() as self._tasks:
+            self._writers = [self._tasks.create_task(each) for each in writing]
+            self._watchers = [self._tasks.create_task(self._watch(name)) for name in REGISTERS]
+            rest = [self._tasks.create_task(each) for each in others]
+            try:
+                yield self
+            finally:
+                await _end([*self._writers, *self._watchers, *rest])
+
+    async def watch_anew(self) -> None:
+        """Watchers forget their indexes, as they must after storage was put back: a watch with an index of the future waits for it."""
+        await _end(self._watchers)
+        self._watchers = [self._tasks.create_task(self._watch(name)) for name in REGISTERS]
 
     async def write_last(self) -> None:
-        """Ends all writing with one more write to each register, which is acknowledged: every watcher has to see it."""
+        """Ends all writing with one more acknowledged write to each register, and returns when every watcher has seen it."""
         self.favourites = ()
-        for task in self._writers:
-            task.cancel()
-        for register in self.written:
-            body = {"Node": register, "Address": "192.0.2.2", "NodeMeta": {"value": f"{register}/last"}}
-            while not await self._put(Kind.WRITE, register, body, f"{register}/last"):
+        await _end(self._writers)
+        await self.renew_token()
+        for register in REGISTERS:
+            while not await self._set(register, f"{register}/last"):
                 pass
-            self.written[register] = f"{register}/last"
-
-    async def until_watched(self) -> None:
-        """Until every watcher knows the last value of its register."""
-        while any(self._watched.get(register) != value for register, value in self.written.items()):
+        while self.unwatched:
             self._news.clear()
             await self._news.wait()
 
+    @property
+    def unwatched(self) -> list[str]:
+        """The registers whose watchers have not seen the last write."""
+        return [register for register in REGISTERS if self._watched.get(register) != f"{register}/last"]
+
+    async def flood(self, size_bytes: int, within_s: float) -> None:
+        """Rewrites two keys with large values, without a pause, until so many bytes are acknowledged or the time is over."""
+        until = self._history.now_s() + within_s
+
+        async def rewrite(key: str) -> None:
+            nonlocal size_bytes
+            while size_bytes > 0 and self._history.now_s() < until:
+                size = self._rng.choice(SIZES[-2:])
+                if await self._put_value(self._rng.choice(self._fleet.living or self._fleet.all), key, size):
+                    size_bytes -= size
+
+        await asyncio.gather(*map(rewrite, FLOODED))
+
+    async def renew_token(self) -> None:
+        """Makes a token and uses it at every agent, so that each remembers its rights. Deletes the oldest one."""
+        name, change = f"token-{next(self._numbers)}", self._calls.change
+        if await change(Kind.TOKEN, self._choose(), name, VALID, "/v1/acl/token", token="operator", body=access.token(name)):
+            self.tokens.append(name)
+            await asyncio.gather(*(self._calls.ask(agent, "GET", path, name) for agent in self._fleet.living for path in TOKEN_USES))
+        if len(self.tokens) > TOKENS:
+            name = self.tokens.pop(0)
+            await change(Kind.TOKEN, self._choose(), name, "", f"/v1/acl/token/{access.accessor_of(name)}", "DELETE", token="operator")
+
     def _choose(self) -> Agent:
         agents = self.favourites if self.favourites and self._rng.random() < 0.5 else self._fleet.all
-        return self._rng.choice(agents)
+        return self._rng.choice([agent for agent in agents if agent.is_on] or self._fleet.living or agents)
 
-    async def _register(self, name: str) -> None:
-        """Nodes that are never taken away again."""
-        number = 0
+    async def _renew_tokens(self) -> None:
         while True:
-            number += 1
-            node = f"kept-{name}-{number}"
-            service = {"Service": f"service-{number % 7}", "Port": 1 + number % 60_000}
-            await self._put(Kind.REGISTER, node, {"Node": node, "Address": "192.0.2.1", "Service": service}, node)
+            await self.renew_token()
+            await self._pause(20)
+
+    async def _register(self) -> None:
+        """Nodes that are never taken away again."""
+        while True:
+            number = next(self._numbers)
+            node = f"kept-{number}"
+            body = {"Node": node, "Address": "192.0.2.1", "Service": {"Service": f"service-{number % 7}", "Port": 1 + number % 60_000}}
+            await self._calls.change(Kind.REGISTER, self._choose(), node, node, "/v1/catalog/register", body=body)
             await self._pause(4)
 
     async def _write(self, register: str) -> None:
         """One writer for each register; it reads what it wrote, somewhere else."""
-        number = 0
         while True:
-            number += 1
-            value = f"{register}/{number}"
-            body = {"Node": register, "Address": "192.0.2.2", "NodeMeta": {"value": value}}
-            if await self._put(Kind.WRITE, register, body, value):
-                self.written[register] = value
-                await self._get(Kind.READ, register, "")
+            if await self._set(register, f"{register}/{next(self._numbers)}"):
+                await self._calls.read(Kind.READ, self._choose(), register)
             await self._pause(3)
 
-    async def _put(self, kind: Kind, subject: str, body: object, value: str) -> bool:
-        agent, began = self._choose(), self._history.now_s()
-        done, problem = False, "given up"
-        try:
-            answer = await self._http.put(f"{agent.http}/v1/catalog/register", json=body)
-            done, problem = answer.status_code == 200, "" if answer.status_code == 200 else f"{answer.status_code} {answer.text.strip()}"
-        except httpx.HTTPError as error:
-            problem = type(error).__name__
-        finally:
-            self._note(kind, agent, subject, began, is_certain=done, value=value, problem=problem)
-        if not done:
-            await asyncio.sleep(AFTER_FAILURE_S)
-        return done
+    async def _set(self, register: str, value: str) -> bool:
+        body = {"Node": register, "Address": "192.0.2.2", "NodeMeta": {"value": value}}
+        return await self._calls.change(Kind.WRITE, self._choose(), register, value, "/v1/catalog/register", body=body)
 
-    async def _read(self, registers: Sequence[str]) -> None:
+    async def _store(self) -> None:
+        """The one writer of the large values."""
+        for key in itertools.cycle(LARGE):
+            if await self._put_value(self._choose(), key, self._rng.choice(SIZES)):
+                await self._calls.read(Kind.READ, self._choose(), key)
+            await self._pause(5)
+
+    async def _put_value(self, agent: Agent, key: str, size: int) -> bool:
+        label = f"{key}/{next(self._numbers)}/{size}"
+        return await self._calls.change(Kind.WRITE, agent, key, label, f"/v1/kv/{key}", body=value_of(label))
+
+    async def _read(self) -> None:
         while True:
             kind, how = self._rng.choice([(Kind.READ, ""), (Kind.READ, ""), (Kind.READ, "?consistent"), (Kind.STALE_READ, "?stale")])
-            await self._get(kind, self._rng.choice(registers), how)
+            await self._calls.read(kind, self._choose(), self._rng.choice(REGISTERS), how)
             await self._pause(1)
-
-    async def _get(self, kind: Kind, register: str, how: str) -> None:
-        agent, began = self._choose(), self._history.now_s()
-        value, position, problem = "", 0, ""
-        try:
-            answer = await self._http.get(f"{agent.http}/v1/catalog/node/{register}{how}")
-            if answer.status_code == 200:
-                value, position = _seen(answer.json())
-            else:
-                problem = f"{answer.status_code} {answer.text.strip()}"
-        except httpx.HTTPError as error:
-            problem = type(error).__name__
-        self._note(kind, agent, register, began, is_certain=not problem, value=value, position=position, problem=problem)
-        if problem:
-            await asyncio.sleep(AFTER_FAILURE_S)
 
     async def _watch(self, register: str) -> None:
         """Moves to another agent after every answer, and takes its index along."""
-        index = "0"
+        index, limit_s = 0, WATCH_S * 1.2
         while True:
-            agent, began = self._choose(), self._history.now_s()
-            url = f"{agent.http}/v1/catalog/node/{register}?index={index}&wait={WATCH_S}s"
-            value, position, problem = "", 0, ""
-            try:
-                answer = await self._http.get(url, timeout=httpx.Timeout(CALL_LIMIT_S, read=WATCH_S * 1.2))
-                if answer.status_code == 200:
-                    index = answer.headers["X-Consul-Index"]
-                    value, position = _seen(answer.json())
-                    self._watched[register] = value
-                    self._news.set()
-                else:
-                    problem = f"{answer.status_code} {answer.text.strip()}"
-            except httpx.HTTPError as error:
-                problem = type(error).__name__
-            self._note(Kind.WATCH, agent, register, began, is_certain=not problem, value=value, position=position, problem=problem)
-            if problem:
+            call, newer = await self._calls.read(Kind.WATCH, self._choose(), register, f"?index={index}&wait={WATCH_S}s", within_s=limit_s)
+            if call.is_certain:
+                index, self._watched[register] = newer, call.value
+                self._news.set()
+            else:
                 await asyncio.sleep(AFTER_FAILURE_S)
 
     async def _look_up(self) -> None:
-        question = f"{SERVICE}.service.consul."
         while True:
             agent, began = self._choose(), self._history.now_s()
-            found, problem = "", ""
-            try:
-                asked = dns.message.make_query(question, "A", flags=0)
-                answer = await dns.asyncquery.udp(asked, agent.host.client_address, port=8600, timeout=DNS_LIMIT_S)
-                wanted = dns.rdatatype.A
-                found = " ".join(sorted(item.to_text() for rrset in answer.answer if rrset.rdtype == wanted for item in rrset))
-                problem = "" if found else f"no address, {answer.rcode().name}"
-            except (dns.exception.DNSException, OSError) as error:
-                problem = type(error).__name__
-            self._note(Kind.DNS, agent, SERVICE, began, is_certain=not problem, value=found, problem=problem)
+            found, problem = await self._calls.look_up(agent, "A")
+            self._calls.note(Kind.DNS, agent, access.SERVICE, began, found, problem=problem)
             await self._pause(2)
-
-    def _note(
-        self, kind: Kind, agent: Agent, subject: str, began: float, *, is_certain: bool, value: str, position: int = 0, problem: str
-    ) -> None:
-        ended = self._history.now_s()
-        self._history.calls.append(Call(kind, agent.name, subject, began, ended, is_certain, value, position, problem))
 
     async def _pause(self, times: int) -> None:
         await asyncio.sleep(self._pause_s * times * self._rng.uniform(0.5, 1.5))
@@ -192,10 +180,3 @@ async def _end(tasks: Collection[asyncio.Task[None]]) -> None:
         for task in pending:
             task.cancel()
         _, pending = await asyncio.wait(pending, timeout=1.0)
-
-
-def _seen(body: Any) -> tuple[str, int]:
-    """Value and log index of a register, as ``/v1/catalog/node/NAME`` tells them; nothing where it does not exist yet."""
-    if body is None:
-        return "", 0
-    return body["Node"]["Meta"]["value"], body["Node"]["ModifyIndex"]

@@ -1,223 +1,305 @@
-"""What goes wrong: one fault after another, chosen by a seed, each mended again before the next.
+"""What goes wrong: rounds of one or two faults, each followed by a comparison of every agent with the truth.
 
-Which links are cut, who is killed and for how long follow from the seed; who leads at that moment does not, so a seed repeats the kinds of
-faults and their lengths, not every victim.
+Each fault is a coroutine with random numbers of its own. So the seed decides victims and lengths, whatever the other fault does; only who
+leads and who holds the lock is left to the cluster. Changes to processes, links and disks block the loop, so two faults never interleave
+within one.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import math
 import random
-import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+import signal
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
+from dataclasses import dataclass, field
 from typing import Final
 
-from .fleet import Agent, Fleet
-from .history import Fault, History, Shift
+from ..harness.pressure import overload, stretched
+from .access import SERVICE
+from .calls import Calls
+from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison
+from .fleet import DISK_BYTES, Agent, Fleet
+from .history import Absence, Fault, History, Rollback, Shift
 from .load import Load
+from .locks import KEPT, holder_in
+from .schedule import NETWORK, PUT_BACK, SOME_STAY_OFF, Round
+from .services import FIRST_PORT
 
-IN_BRIEF: Final = (
-    "kill the leader",
-    "pause the leader",
-    "stop a server",
-    "kill a client",
-    "cut off the leader",
-    "delay packets",
-    "lose packets",
-    "fill a disk",
-)
-"""One of each sort, for a run of about a minute."""
+SECOND_AFTER_S: Final = 2.0
+"""The second fault of a round begins within this time. That is too soon for autopilot to remove a victim of the first."""
+LEAVE_LIMIT_S: Final = 60.0
+FLOOD_BYTES: Final = 200_000_000
+FLOOD_LIMIT_S: Final = 30.0
 
 
-@dataclass(frozen=True, slots=True)
-class Plan:
-    """A fault that is about to happen: whom it hits, for how long, how it begins and how it is mended."""
+@dataclass
+class Strike:
+    """One fault while it happens."""
 
-    agents: Sequence[Agent]
-    hold_s: float
-    begin: Callable[[], None]
-    mend: Callable[[], None]
+    name: str
+    rng: random.Random
+    victims: list[Agent] = field(default_factory=list)
+    began_s: float = math.inf
+    mended_s: float = math.inf
+
+    def hit(self, agents: Iterable[Agent]) -> list[Agent]:
+        self.victims = list(agents)
+        return self.victims
 
 
 class Nemesis:
-    """``run`` leaves everything mended. ``haste``: faults are so many times shorter, but for what takes time to be found out."""
+    """``haste``: faults are so many times shorter and floods so many times smaller. ``doing`` names the round, for messages."""
 
-    def __init__(self, fleet: Fleet, history: History, rng: random.Random, haste: float = 1.0) -> None:
+    def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load, comparison: Comparison, haste: float = 1.0) -> None:
         self._fleet = fleet
         self._history = history
-        self._rng = rng
+        self._calls = calls
+        self._load = load
+        self._comparison = comparison
         self._haste = haste
-        self.kinds: Mapping[str, Callable[[], Plan]] = {
-            "kill a server": self._kill_a_server,
-            "kill the leader": self._kill_the_leader,
-            "kill a majority": self._kill_a_majority,
-            "kill all servers": self._kill_all_servers,
+        self.doing = "the start"
+        self._leader = fleet.servers[0]
+        self._doomed, self._spared = fleet.clients[:2]
+        """The client that stays off if a fault of this round wants one, mostly the holder of the lock; and one that does not."""
+        self._copied_s = 0.0
+        self._network_faults = 0
+        self._lasting: list[AbstractContextManager[object]] = []
+        """What stays wrong after the faults of a round, until the agents have shown it."""
+        servers, lan = fleet.servers, fleet.lan
+        self._kinds: Mapping[str, Callable[[Strike], Awaitable[None]]] = {
+            "kill a server": lambda it: self._kill(it, it.rng.sample(servers, 1), 0.5, 8),
+            "kill the leader": lambda it: self._kill(it, [self._leader], 2, 8),
+            "kill a majority": lambda it: self._kill(it, it.rng.sample(servers, len(servers) // 2 + 1), 1, 5),
+            "kill all servers": lambda it: self._kill(it, servers, 0, 4),
             "kill a client": self._kill_a_client,
-            "pause the leader": self._pause_the_leader,
-            "pause an agent": self._pause_anyone,
-            "stop a server": self._stop_a_server,
-            "a client leaves": self._leave_and_return,
-            "cut off the leader": self._cut_off_the_leader,
-            "split in two": self._split_in_two,
-            "the leader is not heard": self._leader_is_not_heard,
-            "the leader hears nothing": self._leader_hears_nothing,
+            "pause the leader": lambda it: self._pause(it, self._leader),
+            "pause an agent": lambda it: self._pause(it, it.rng.choice(fleet.all)),
+            "stop a server": lambda it: self._stop(it, it.rng.choice(servers)),
+            "a client leaves": lambda it: self._stop(it, self._spared),
+            "a service fails": self._fail_a_service,
+            "power cut": lambda it: self._kill(it, fleet.all, 0, 4),
+            SOME_STAY_OFF: self._cut_power,
+            "cut off the leader": lambda it: self._divide(it, [self._leader], lan.partition),
+            "split in two": lambda it: self._divide(it, it.rng.sample(fleet.all, len(fleet.all) // 2), lan.partition),
+            "the leader is not heard": lambda it: self._divide(it, [self._leader], lan.silence),
+            "the leader hears nothing": lambda it: self._divide(it, [self._leader], lambda one, others: lan.silence(others, one)),
             "delay packets": self._delay_packets,
             "lose packets": self._lose_packets,
-            "links come and go": self._flap,
-            "fill a disk": self._fill_a_disk,
+            "links come and go": lambda it: self._cut_and_mend(it, self._for(it, 3, 6), 4),
+            "fill a disk": lambda it: self._fill(it, it.rng.sample([*fleet.all, self._leader], 1)),
+            "fill all disks": lambda it: self._fill(it, fleet.all),
+            "large values, a restart": self._flood_and_restart,
+            "large values, one misses": self._flood_without_one,
+            "more than a disk holds": lambda _: self._flood(DISK_BYTES * 4 // 3),
+            PUT_BACK: self._put_storage_back,
         }
 
-    async def run(self, load: Load, seconds: float, kinds: Collection[str] = ()) -> None:
-        """Each of these kinds (all, if none is named) once, in an order that the seed gives, and again while there is time."""
-        until = self._history.now_s() + seconds
-        for name in self._turns(list(kinds or self.kinds)):
-            self._shift(load)
-            await asyncio.sleep(self._rng.uniform(0.5, 2.0))
-            await self._do(name, await asyncio.to_thread(self.kinds[name]))
-            if self._history.now_s() >= until and len(self._history.faults) >= len(kinds or self.kinds):
-                break
+    async def run(self, seed: int, rounds: Sequence[Round]) -> None:
+        """What lasts after the last round is not mended. Raises ``Untrue``."""
+        await self._comparison.until_true()
+        for number, names in enumerate(rounds, 1):
+            self.doing = f"round {number} ({' + '.join(names)})"
+            rng = random.Random(f"{seed} {number}")
+            await self._prepare(rng, names)
+            strikes = [Strike(name, random.Random(f"{seed} {number} {name}")) for name in names]
+            wanting = "it did not heal"
+            try:
+                async with asyncio.TaskGroup() as tasks:
+                    for place, strike in enumerate(strikes):
+                        tasks.create_task(self._strike(strike, place * rng.uniform(0, SECOND_AFTER_S) / self._haste))
+                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & set(NETWORK) else LIMIT_S
+                wanting = await self._recover(limit_s, is_last=number == len(rounds))
+            finally:
+                self._record(strikes, wanting)
+        self.doing = f"the end, after {self.doing}"
 
-    def _turns(self, kinds: Sequence[str]) -> Iterator[str]:
-        while True:
-            yield from self._rng.sample(kinds, len(kinds))
-
-    def _shift(self, load: Load) -> None:
-        """From here half of all calls go elsewhere than before."""
+    async def _prepare(self, rng: random.Random, names: Round) -> None:
+        """While all is well: moves the load, copies the storage if the round needs that, and then changes instances and tokens."""
         fleet = self._fleet
-        label, load.favourites = self._rng.choice(
-            [("all", ()), ("the servers", fleet.servers), ("the clients", fleet.clients), ("one agent", self._rng.sample(fleet.all, 1))]
+        label, self._load.favourites = rng.choice(
+            [("all", ()), ("the servers", fleet.servers), ("the clients", fleet.clients), ("one agent", rng.sample(fleet.all, 1))]
         )
         self._history.shifts.append(Shift(self._history.now_s(), label))
+        holder, _ = holder_in(await self._calls.ask(fleet.clients[0], "GET", f"/v1/kv/{KEPT}"))
+        holder_first = sorted(fleet.clients, key=lambda client: client.name != holder)
+        self._doomed, self._spared = rng.choice([holder_first, holder_first, holder_first[::-1]])[:2]
+        if PUT_BACK in names:
+            with _all(server.paused() for server in fleet.servers):
+                self._copied_s = self._history.now_s()
+                for server in fleet.servers:
+                    server.copy_data()
+        await self._deploy(self._spared)
+        await self._load.renew_token()
+        await asyncio.sleep(rng.uniform(0.5, 2.0) / self._haste)
+        leader = (await self._calls.ask(fleet.clients[0], "GET", "/v1/status/leader")).body or ""
+        self._leader = next((each for each in fleet.servers if leader.startswith(f"{each.host.address}:")), self._leader)
 
-    async def _do(self, name: str, plan: Plan) -> None:
-        began = self._history.now_s()
-        try:
-            await asyncio.to_thread(plan.begin)
-            await asyncio.sleep(plan.hold_s)
-        finally:
-            await asyncio.to_thread(plan.mend)
-        mended, wanting = self._history.now_s(), "it did not heal"
-        try:
-            wanting = await asyncio.to_thread(self._fleet.wait_until_whole)
-        finally:
-            self._history.note_pressure()
-            names = tuple(agent.name for agent in plan.agents)
-            self._history.faults.append(Fault(name, names, began, mended, self._history.now_s(), wanting))
+    async def _deploy(self, client: Agent) -> None:
+        """Gives the client a second instance, or takes it away."""
+        services, port = self._fleet.services, FIRST_PORT + 1
+        instance = f"{client.name}:{port}"
+        if instance in services.deployed:
+            await asyncio.to_thread(client.operate, "PUT", f"/v1/agent/service/deregister/{SERVICE}-{port}")
+        else:
+            await asyncio.to_thread(client.operate, "PUT", "/v1/agent/service/register", services.definition(client.name, port))
+        services.deployed ^= {instance}
+
+    async def _strike(self, strike: Strike, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        strike.began_s = self._history.now_s()
+        await self._kinds[strike.name](strike)
+        strike.mended_s = self._history.now_s()
+
+    async def _recover(self, limit_s: float, *, is_last: bool) -> str:
+        wanting = await self._comparison.until_true(limit_s)
+        if not self._lasting:
+            return wanting
+        known_s = self._history.now_s()
+        await asyncio.sleep(2.0 / self._haste)
+        until_s = math.inf if is_last else self._history.now_s()
+        self._history.absences += [Absence(agent.name, known_s, until_s) for agent in self._fleet.all if not agent.is_on]
+        if is_last:
+            return wanting
+        while self._lasting:
+            self._lasting.pop().__exit__(None, None, None)
+        return await self._comparison.until_true()
+
+    def _record(self, strikes: Sequence[Strike], wanting: str) -> None:
+        now = self._history.now_s()
+        self._history.note_pressure()
+        for strike in strikes:
+            victims = tuple(agent.name for agent in strike.victims)
+            self._history.faults.append(Fault(strike.name, victims, min(strike.began_s, now), min(strike.mended_s, now), now, wanting))
+
+    def _let_last(self, state: AbstractContextManager[object]) -> None:
+        state.__enter__()
+        self._lasting.append(state)
+
+    def _for(self, strike: Strike, low: float, high: float) -> float:
+        """Seconds."""
+        return strike.rng.uniform(low, high) / self._haste
 
     # Processes
 
-    def _kill_a_server(self) -> Plan:
-        return self._killing([self._rng.choice(self._fleet.servers)], self._for(0.5, 8))
+    async def _kill(self, strike: Strike, agents: Sequence[Agent], low: float, high: float) -> None:
+        with _all(agent.off() for agent in strike.hit(agents)):
+            await asyncio.sleep(self._for(strike, low, high))
 
-    def _kill_the_leader(self) -> Plan:
-        return self._killing([self._leader()], self._for(2, 8))
+    async def _kill_a_client(self, strike: Strike) -> None:
+        strike.hit([self._doomed])
+        self._let_last(self._doomed.off())
 
-    def _kill_a_majority(self) -> Plan:
-        count = len(self._fleet.servers) // 2 + 1
-        return self._killing(self._rng.sample(self._fleet.servers, count), self._for(1, 5))
+    async def _cut_power(self, strike: Strike) -> None:
+        """A client stays off, and mostly a minority of the servers too."""
+        servers = self._fleet.servers
+        count = strike.rng.choice([0, *3 * list(range(1, (len(servers) + 1) // 2))])
+        for agent in (self._doomed, *strike.rng.sample(servers, count)):
+            self._let_last(agent.off())
+        await self._kill(strike, self._fleet.all, 0, 4)
 
-    def _kill_all_servers(self) -> Plan:
-        return self._killing(self._fleet.servers, self._for(0, 4))
+    async def _pause(self, strike: Strike, agent: Agent) -> None:
+        strike.hit([agent])
+        with agent.paused():
+            await asyncio.sleep(self._for(strike, 0.3, 8))
 
-    def _kill_a_client(self) -> Plan:
-        """Long enough to be found out, and out of DNS."""
-        return self._killing([self._rng.choice(self._fleet.clients)], self._rng.uniform(20, 25))
+    async def _stop(self, strike: Strike, agent: Agent) -> None:
+        strike.hit([agent])
+        with agent.off(gently=True) as process:
+            until = self._history.now_s() + stretched(LEAVE_LIMIT_S)
+            while process is not None and process.is_running and self._history.now_s() < until:  # noqa: ASYNC110 - nothing to await
+                await asyncio.sleep(0.1)
+            if process is not None:
+                code = process.wait(0.0)  # the other fault may have killed it, or started it too recently for a handler of signals
+                assert code in (0, -signal.SIGKILL) or not process.lines, f"{agent.name} ended with {code}:\n{process.output[-2000:]}"
+            await asyncio.sleep(self._for(strike, 0.5, 4))
 
-    def _killing(self, agents: Sequence[Agent], hold_s: float) -> Plan:
-        return Plan(agents, hold_s, lambda: _each(agents, Agent.kill), lambda: _each(agents, Agent.start))
-
-    def _stop_a_server(self) -> Plan:
-        server = self._rng.choice(self._fleet.servers)
-        return Plan([server], self._for(0.5, 4), lambda: _ends_well(server), server.start)
-
-    def _leave_and_return(self) -> Plan:
-        client = self._rng.choice(self._fleet.clients)
-        return Plan([client], self._for(1, 4), lambda: _ends_well(client), client.start)
-
-    def _pause_the_leader(self) -> Plan:
-        return self._pausing(self._leader())
-
-    def _pause_anyone(self) -> Plan:
-        return self._pausing(self._rng.choice(self._fleet.all))
-
-    def _pausing(self, agent: Agent) -> Plan:
-        return Plan([agent], self._for(0.3, 8), agent.pause, agent.resume)
+    async def _fail_a_service(self, strike: Strike) -> None:
+        services = self._fleet.services
+        self._let_last(services.failure_of(strike.rng.choice(sorted(services.deployed))))
 
     # The network
 
-    def _cut_off_the_leader(self) -> Plan:
-        return self._dividing([self._leader()])
+    @contextlib.contextmanager
+    def _harming_links(self) -> Iterator[None]:
+        """The last of two faults mends the links of both."""
+        self._network_faults += 1
+        yield
+        self._network_faults -= 1
+        if not self._network_faults:
+            self._fleet.lan.mend_all()
 
-    def _split_in_two(self) -> Plan:
-        return self._dividing(self._rng.sample(self._fleet.all, len(self._fleet.all) // 2))
+    async def _divide(self, strike: Strike, side: Sequence[Agent], cut: Callable[[list[str], list[str]], None]) -> None:
+        with self._harming_links():
+            cut([agent.name for agent in strike.hit(side)], [agent.name for agent in self._fleet.all if agent not in side])
+            await asyncio.sleep(self._for(strike, 3, 12))
 
-    def _dividing(self, side: Sequence[Agent]) -> Plan:
-        lan, (one, other) = self._fleet.lan, self._sides(side)
-        return Plan(side, self._for(3, 12), lambda: lan.partition(one, other), lan.mend_all)
-
-    def _leader_is_not_heard(self) -> Plan:
-        leader, lan = self._leader(), self._fleet.lan
-        one, other = self._sides([leader])
-        return Plan([leader], self._for(3, 10), lambda: lan.silence(one, other), lan.mend_all)
-
-    def _leader_hears_nothing(self) -> Plan:
-        leader, lan = self._leader(), self._fleet.lan
-        one, other = self._sides([leader])
-        return Plan([leader], self._for(3, 10), lambda: lan.silence(other, one), lan.mend_all)
-
-    def _sides(self, side: Sequence[Agent]) -> tuple[list[str], list[str]]:
-        return [agent.name for agent in side], [agent.name for agent in self._fleet.all if agent not in side]
-
-    def _delay_packets(self) -> Plan:
+    async def _delay_packets(self, strike: Strike) -> None:
         """Of the leader and others, each for itself."""
-        lan, leader = self._fleet.lan, self._leader()
-        chosen = [leader, *self._rng.sample([agent for agent in self._fleet.all if agent is not leader], 2)]
-        return Plan(chosen, self._for(4, 12), lambda: _each(chosen, lambda agent: lan.delay(agent.name)), lan.mend_all)
+        others = strike.rng.sample([agent for agent in self._fleet.all if agent is not self._leader], 2)
+        with self._harming_links():
+            for agent in strike.hit([self._leader, *others]):
+                self._fleet.lan.delay(agent.name)
+            await asyncio.sleep(self._for(strike, 4, 12))
 
-    def _lose_packets(self) -> Plan:
+    async def _lose_packets(self, strike: Strike) -> None:
         """By chance where netem does it; else bursts of loss on some links at a time, over and over."""
-        lan, agents, hold_s = self._fleet.lan, self._fleet.all, self._for(4, 10)
-        if lan.has_netem:
-            return Plan(agents, hold_s, lambda: _each(agents, lambda agent: lan.lose(agent.name)), lan.mend_all)
-        return Plan(agents, 0.0, lambda: self._cut_and_mend(hold_s, 2), lan.mend_all)
+        hold_s = self._for(strike, 4, 10)
+        if not self._fleet.lan.has_netem:
+            await self._cut_and_mend(strike, hold_s, 2)
+            return
+        with self._harming_links():
+            for agent in strike.hit(self._fleet.all):
+                self._fleet.lan.lose(agent.name)
+            await asyncio.sleep(hold_s)
 
-    def _flap(self) -> Plan:
-        """Links that come and go, each for itself, and more of them as it goes on."""
-        hold_s = self._for(3, 6)
-        return Plan(self._fleet.all, 0.0, lambda: self._cut_and_mend(hold_s, 4), self._fleet.lan.mend_all)
-
-    def _cut_and_mend(self, seconds: float, cut: int) -> None:
+    async def _cut_and_mend(self, strike: Strike, seconds: float, cut: int) -> None:
         """Some links are cut at each step, and about a third of all mended."""
-        lan, rng, until = self._fleet.lan, random.Random(self._rng.random()), time.monotonic() + seconds
-        names = [agent.name for agent in self._fleet.all]
+        lan, until = self._fleet.lan, self._history.now_s() + seconds
+        names = [agent.name for agent in strike.hit(self._fleet.all)]
         links = [(here, there) for here in names for there in names if here != there]
-        while time.monotonic() < until:
-            for link in rng.sample(links, cut):
-                lan.cut(*link)
-            for link in rng.sample(links, len(links) // 3):
-                lan.mend(*link)
+        with self._harming_links():
+            while self._history.now_s() < until:
+                for link in strike.rng.sample(links, cut):
+                    lan.cut(*link)
+                for link in strike.rng.sample(links, len(links) // 3):
+                    lan.mend(*link)
+                await asyncio.sleep(0.1)
 
-    # Disks
+    # Storage
 
-    def _fill_a_disk(self) -> Plan:
-        server = self._rng.choice(self._fleet.servers)
-        return Plan([server], self._for(2, 8), server.fill_disk, server.empty_disk)
+    async def _fill(self, strike: Strike, agents: Sequence[Agent]) -> None:
+        with _all(agent.disk_full() for agent in strike.hit(agents)):
+            await asyncio.sleep(self._for(strike, 3, 8))
 
-    def _for(self, low: float, high: float) -> float:
-        """Seconds."""
-        return self._rng.uniform(low, high) / self._haste
+    async def _flood(self, size_bytes: int) -> None:
+        await self._load.flood(int(size_bytes / self._haste**2), FLOOD_LIMIT_S * overload())
 
-    def _leader(self) -> Agent:
-        """Who leads, or anyone when nobody does."""
-        return self._fleet.leader() or self._rng.choice(self._fleet.servers)
+    async def _flood_and_restart(self, strike: Strike) -> None:
+        await self._flood(FLOOD_BYTES)
+        await self._kill(strike, self._fleet.servers, 0, 1)
+
+    async def _flood_without_one(self, strike: Strike) -> None:
+        (follower,) = strike.hit(strike.rng.sample([server for server in self._fleet.servers if server is not self._leader], 1))
+        with follower.off():
+            await self._flood(FLOOD_BYTES)
+
+    async def _put_storage_back(self, strike: Strike) -> None:
+        """The clients go on running."""
+        await asyncio.sleep(self._for(strike, 1, 6))
+        with _all(server.off() for server in strike.hit(self._fleet.servers)):
+            await asyncio.sleep(self._for(strike, 1, 3))
+            for server in self._fleet.servers:
+                server.put_data_back()
+            self._history.rollbacks.append(Rollback(self._copied_s, self._history.now_s()))
+        await self._load.watch_anew()
 
 
-def _each(agents: Sequence[Agent], what: Callable[[Agent], None]) -> None:
-    for agent in agents:
-        what(agent)
-
-
-def _ends_well(agent: Agent) -> None:
-    code = agent.stop()
-    assert code == 0, f"{agent.name} was asked to stop and ended with {code}:\n{agent.output[-4000:]}"
+@contextlib.contextmanager
+def _all(states: Iterable[AbstractContextManager[object]]) -> Iterator[None]:
+    with ExitStack() as stack:
+        for state in states:
+            stack.enter_context(state)
+        yield

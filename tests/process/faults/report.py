@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from html import escape
 from typing import Final
 
-from .history import Call, History, Kind
+from .history import CHANGES, Call, History, Kind
 
 WIDTH: Final = 1200
 LEFT: Final = 150
@@ -23,11 +23,11 @@ svg text { font: 11px system-ui, sans-serif; fill: #444 } .bad { color: #b00020 
 SHIFTS: Final = {"all": "#d1d5db", "the servers": "#93c5fd", "the clients": "#86efac"}
 OTHER: Final = "#fcd34d"
 LEGEND: Final = (
-    "Faults: red while they last, pale until the members have found each other again. Most calls go to: grey, no agent more than another; "
+    "Faults: red while they last, pale until every agent tells the truth again. Most calls go to: grey, no agent more than another; "
     "blue, the servers; green, the clients; yellow, one agent. Below: what was answered in each second; red, what was not."
 )
 GROUPS: Final[Sequence[tuple[str, tuple[Kind, ...], str]]] = (
-    ("writes", (Kind.REGISTER, Kind.WRITE), "#2563eb"),
+    ("writes", CHANGES, "#2563eb"),
     ("reads", (Kind.READ, Kind.STALE_READ), "#059669"),
     ("watches", (Kind.WATCH,), "#7c3aed"),
     ("DNS", (Kind.DNS,), "#d97706"),
@@ -100,7 +100,7 @@ def _shifts(history: History, end_s: float, y: int, place: Callable[[float], flo
     """Whom most of the load went to, and when that changed."""
     parts = [f'<text x="{LEFT - 8}" y="{y + 11}" text-anchor="end">most calls go to</text>']
     ends = [*(shift.at_s for shift in history.shifts[1:]), end_s]
-    for shift, end in zip(history.shifts, ends, strict=True):
+    for shift, end in zip(history.shifts, ends, strict=False):
         x, width = place(shift.at_s), max(1.0, place(end) - place(shift.at_s))
         box = f'x="{x:.1f}" y="{y}" width="{width:.1f}" height="12"'
         title = f"<title>{escape(shift.label)}: from {shift.at_s:.1f} s to {end:.1f} s</title>"

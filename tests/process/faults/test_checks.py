@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import math
+from dataclasses import replace
+
 import pytest
 
-from . import checks
-from .history import Call, Fault, History, Kind
+from . import checks, truth
+from .history import Absence, Call, Fault, History, Kind, Rollback
+from .schedule import PUT_BACK
+from .values import SIZE_MAX, label_of, value_of
 
 
 def write(began: float, ended: float, value: str, *, is_certain: bool = True) -> Call:
@@ -60,11 +65,12 @@ def test_a_watch_that_slept_through_a_change_is_found_unless_something_was_wrong
     assert checks.watches_wake_in_time(history(write(1, 2, "b"), watch(0, 2.5))) == []
 
 
-def test_a_dead_client_in_dns_is_found_once_it_has_been_dead_for_long() -> None:
-    look_ups = [Call(Kind.DNS, "s1", "web", at, at + 0.1, True, "10.0.0.4 10.0.0.5") for at in (1.0, 5.0, 20.0)]
+def test_a_dead_client_in_dns_is_found_once_all_agents_knew_it() -> None:
+    look_ups = [Call(Kind.DNS, "s1", "web", at, at + 0.1, True, "10.0.0.4 10.0.0.5") for at in (1.0, 5.0, 20.0, 26.0)]
     found = history(*look_ups)
-    found.faults.append(Fault("kill a client", ("c1",), 0.5, 25, 30))
-    assert len(checks.dns_forgets_the_dead(found, {"c1": "10.0.0.4", "c2": "10.0.0.5"})) == 1
+    found.absences.append(Absence("c1", 8, 25))
+    (problem,) = checks.dns_forgets_the_dead(found, {"c1": "10.0.0.4", "c2": "10.0.0.5"})
+    assert problem.startswith("[20.00 to 20.10 s at s1: dns")
 
 
 def test_a_lost_registration_is_found() -> None:
@@ -75,3 +81,174 @@ def test_a_lost_registration_is_found() -> None:
 def test_an_error_without_words_or_with_the_wrong_code_is_found() -> None:
     calls = [Call(Kind.READ, "s1", "r", 0, 1, False, problem=text) for text in ("500 No cluster leader", "500 ", "404 ", "ReadTimeout")]
     assert len(checks.errors_are_clear(history(*calls))) == 2
+
+
+def test_a_token_may_be_refused_only_because_no_server_answers() -> None:
+    texts = ("403 Permission denied: no server answers, so the token cannot be checked", "403 ACL not found")
+    (problem,) = checks.errors_are_clear(history(*(Call(Kind.READ, "s1", "r", 0, 1, False, problem=text) for text in texts)))
+    assert "ACL not found" in problem
+
+
+def rolled_back(*calls: Call) -> History:
+    """The storage is copied at second 10, and put back at second 20."""
+    found = history(*calls)
+    found.rollbacks.append(Rollback(10, 20))
+    found.faults.append(Fault(PUT_BACK, ("s1",), 12, 20, 30))
+    return found
+
+
+def stale(began: float, ended: float, value: str, position: int) -> Call:
+    return replace(read(began, ended, value, position), kind=Kind.STALE_READ)
+
+
+KEPT_AND_UNDONE = [write(0, 1, "a"), read(2, 3, "a", 5), write(11, 12, "b"), read(13, 14, "b", 9)]
+
+
+@pytest.mark.parametrize(
+    ("calls", "is_good", "why"),
+    [
+        ([read(21, 22, "a", 5)], True, "the copy's value is back"),
+        ([write(21, 22, "c"), read(23, 24, "c", 7)], True, "indexes go on from the copy"),
+        ([write(19, 21, "c"), read(23, 24, "c", 7)], True, "a write that waited for the servers"),
+        ([write(19, 21, "c"), read(23, 24, "a", 5)], True, "a write whose answer was late"),
+        ([stale(21, 22, "b", 9)], True, "a stale read, before the agent has reached a server"),
+        ([stale(31, 32, "b", 9)], False, "a stale read, long after"),
+        ([read(21, 22, "b", 9)], False, "a view that was not dropped"),
+        ([read(21, 22, "", 0)], False, "what was in the copy is gone too"),
+        ([read(15, 16, "a", 5)], False, "reads go back before the storage does"),
+        ([write(21, 22, "c"), read(23, 24, "a", 5)], False, "a new write is missing"),
+    ],
+)
+def test_storage_that_is_put_back_undoes_exactly_what_came_after_the_copy(calls: list[Call], is_good: bool, why: str) -> None:
+    assert (checks.reads_are_linearizable(rolled_back(*KEPT_AND_UNDONE, *calls)) == []) == is_good, why
+
+
+def test_a_rolled_back_registration_must_be_gone_and_one_under_way_may_be() -> None:
+    times = {"before": (0, 1), "during the copy": (9, 11), "undone": (11, 12), "after": (21, 22)}
+    found = rolled_back(*(Call(Kind.REGISTER, "s1", node, *span, True, node) for node, span in times.items()))
+    catalogs = {"s1": {"before", "after"}, "s2": {"before", "during the copy", "after"}, "c1": {"before", "undone"}}
+    assert checks.nothing_acknowledged_is_lost(found, catalogs) == [
+        "c1 lacks after, which was acknowledged",
+        "c1 has undone, which was rolled back",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("found", "possible"),
+    [
+        (history(), {""}),
+        (history(write(0, 1, "a"), write(2, 3, "b")), {"b"}),
+        (history(write(0, 1, "a", is_certain=False), write(2, 3, "b")), {"a", "b"}),
+        (history(write(0, 1, "a"), write(39, 41, "b")), {"a", "b"}),
+        (History(0.0, [write(0, 1, "a")], under_way=[write(39, math.inf, "b", is_certain=False)]), {"a", "b"}),
+        (rolled_back(write(0, 1, "a"), write(11, 12, "b")), {"a"}),
+        (rolled_back(write(11, 12, "a")), {""}),
+        (rolled_back(write(0, 1, "a"), write(9, 11, "b")), {"a", "b"}),
+    ],
+)
+def test_a_read_may_see_the_last_value_that_stands_or_one_of_unknown_outcome(found: History, possible: set[str]) -> None:
+    assert checks.possible_values(found, 40)["r"] == possible
+
+
+def test_a_token_is_valid_again_only_if_its_deletion_was_rolled_back() -> None:
+    changes = [("old", 0, "valid"), ("new", 11, "valid"), ("old", 13, ""), ("deleted", 1, "valid"), ("deleted", 21, "")]
+    found = rolled_back(*(Call(Kind.TOKEN, "s1", name, at, at + 1, True, value) for name, at, value in changes))
+    possible = checks.possible_values(found, 40)
+    assert [possible[name] for name in ("old", "new", "deleted")] == [{"valid"}, {""}, {""}]
+
+
+def test_a_value_is_whole_only_with_every_byte() -> None:
+    label = f"large/0/1/{SIZE_MAX}"
+    value = value_of(label)
+    assert (len(value), label_of(value)) == (SIZE_MAX, label)
+    mixed = value[:1000] + value_of(f"large/0/2/{SIZE_MAX}")[1000:]
+    for damaged in (value[:-1], value + b"x", value[:-1] + bytes([value[-1] ^ 1]), mixed, b""):
+        assert "damaged" in label_of(damaged)
+
+
+def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() -> None:
+    addresses = {"s1": "10.0.0.1", "s2": "10.0.0.2", "c1": "10.0.0.4", "c2": "10.0.0.5"}
+    expected = truth.Truth(addresses, ["s1", "s2"], ["s2", "c2"], ["c1:80", "c1:81", "c2:80"], ["c1:81"]).expected()
+    right = {
+        "living members": "c1 s1",
+        "instances in DNS": "c1:80",
+        "addresses in DNS": "10.0.0.4",
+        "passing instances": "c1:80",
+        "passing instances, stale": "c1:80",
+        "all instances": "c1:80 c1:81 c2:80",
+        "the holder of the lock": "c1",
+        "node s1": "listed, passing",
+        "node s2": "not listed",
+        "node c1": "listed, passing",
+        "node c2": "listed, critical",
+        "server s1": "votes",
+    }
+    assert checks.differences("s1", expected, right) == []
+    assert len(checks.differences("s1", expected, {})) == len(right)
+    wrong = [
+        ("instances in DNS", "c1:80 c2:80"),
+        ("passing instances", ""),
+        ("node c2", "not listed"),
+        ("node s2", "listed, passing"),
+        ("the holder of the lock", "c2"),
+        ("the holder of the lock", ""),
+    ]
+    for question, answer in wrong:
+        (problem,) = checks.differences("s1", expected, right | {question: answer})
+        assert problem.startswith(f"at s1, {question}: expected ")
+        assert problem.endswith(f", seen {answer!r}")
+
+
+def hold(at: float, session: str, agent: str = "c1") -> Call:
+    return Call(Kind.HOLD, agent, "lock", at, at + 1, True, session)
+
+
+def loss(at: float, session: str, problem: str = "") -> Call:
+    return Call(Kind.LOSS, "c1", "lock", at, at + 1, not problem, session, problem=problem)
+
+
+@pytest.mark.parametrize(
+    ("found", "is_good"),
+    [
+        (history(hold(0, "a"), hold(2, "a"), hold(4, "b"), hold(6, "b")), True),
+        (history(hold(0, "a"), hold(2, "b"), hold(2.5, "a")), True),  # the two answers overlap
+        (history(hold(0, "a"), hold(2, "b"), hold(4, "a")), False),
+        (history(hold(0, "a"), hold(2, "b"), hold(2.5, "a"), hold(4, "c"), hold(6, "b")), False),
+        (history(hold(0, "a"), hold(2, "b"), loss(4, "a")), True),
+        (history(hold(0, "a"), hold(2, "b"), loss(4, "a", checks.SESSION_LIVES)), False),
+        (rolled_back(hold(0, "a"), hold(12, "b"), hold(21, "a")), True),
+        (rolled_back(hold(0, "a"), hold(21, "b"), hold(23, "a")), False),
+        (rolled_back(hold(12, "a"), loss(21, "a", checks.SESSION_LIVES)), True),
+    ],
+)
+def test_two_holders_of_a_lock_are_found(found: History, is_good: bool) -> None:
+    assert (checks.locks_have_one_holder(found) == []) == is_good
+
+
+@pytest.mark.parametrize(
+    ("fault", "is_good"),
+    [
+        (Fault("kill a client", ("c1",), 3, 4, 8), True),
+        (Fault("split in two", ("s1", "c2"), 3, 4, 8), True),
+        (Fault("kill all servers", ("s1", "s2", "s3"), 3, 4, 8), False),
+        (Fault("kill a client", ("c2",), 3, 4, 8), False),
+        (Fault("fill a disk", ("c1",), 3, 4, 8), False),
+        (Fault("kill a client", ("c1",), 0, 0.5, 1), False),
+    ],
+)
+def test_a_holder_may_lose_its_lock_only_if_its_node_could_seem_dead(fault: Fault, is_good: bool) -> None:
+    found = history(hold(0, "a"), hold(2, "a"), loss(6, "a"))
+    found.faults.append(fault)
+    assert (checks.living_holders_keep_locks(found) == []) == is_good
+
+
+def test_a_rollback_takes_only_the_locks_that_were_taken_after_the_copy() -> None:
+    assert checks.living_holders_keep_locks(rolled_back(hold(12, "a"), loss(21, "a"))) == []
+    assert checks.living_holders_keep_locks(rolled_back(hold(0, "a"), hold(12, "a"), loss(21, "a"))) != []
+
+
+def test_a_disk_that_no_fault_filled_is_found() -> None:
+    found = history(Call(Kind.WRITE, "s1", "r", 5, 6, False, "a", problem="429 the disk of the server is full"))
+    assert checks.the_log_leaves_room(found) != []
+    found.faults.append(Fault("fill a disk", ("s1",), 4, 8, 9))
+    assert checks.the_log_leaves_room(found) == []

@@ -1,99 +1,123 @@
 """A cluster under load while everything that can go wrong does: what was acknowledged stays, what is read is true, and it heals.
 
-About a minute, with a fault of each sort, on three servers. A command of its own for a night: ``ROSTRA_FAULTS_S=3600 pytest
-tests/process/faults`` makes it last so many seconds for each seed, with every kind of fault, ``ROSTRA_FAULTS_SEEDS=1,2,3`` repeats the
-choices of those runs, ``ROSTRA_FAULTS_SERVERS=3,5`` has so many servers, in turn, ``ROSTRA_FAULTS_REPORT=FOLDER`` keeps a page about each.
+About a minute, with a fault of each sort, on three servers. CONTRIBUTING.md lists the variables ``ROSTRA_FAULTS_…`` for other runs.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import os
 import random
-from collections.abc import Iterator, Mapping, Sequence
+import shutil
+import time
+import traceback
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import pytest
 
 from ..harness.lan import Lan, reason_against
 from ..harness.pressure import stretched
-from ..harness.waiting import eventually
 from . import checks
+from .calls import Calls
+from .comparison import Comparison
 from .fleet import Fleet
 from .history import History
-from .load import PAUSE_S, Load
-from .nemesis import IN_BRIEF, Nemesis
+from .load import Load
+from .nemesis import Nemesis
 from .report import render
+from .schedule import IN_BRIEF, rounds_of
+from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
-SEEDS = [int(seed) for seed in os.environ.get("ROSTRA_FAULTS_SEEDS", "1").split(",")]
+SPANS = [span.split("-") for span in os.environ.get("ROSTRA_FAULTS_SEEDS", "1").split(",")]
+SEEDS = [seed for span in SPANS for seed in range(int(span[0]), int(span[-1]) + 1)]
 SERVERS = [int(count) for count in os.environ.get("ROSTRA_FAULTS_SERVERS", "3").split(",")]
+ROUNDS = [tuple(names.split(" + ")) for names in os.environ.get("ROSTRA_FAULTS_ROUNDS", "").split("; ") if names]
 REPORTS = os.environ.get("ROSTRA_FAULTS_REPORT", "")
 RUNS = [(seed, SERVERS[turn % len(SERVERS)]) for turn, seed in enumerate(SEEDS)]
 CLIENTS = 2
 SEEN_LIMIT_S = 20.0
-BRIEF_PAUSE_S = 0.2
-"""In the short run: some 40 calls a second, since other tests need the processor too."""
+PAUSE_S = 0.04 if SECONDS >= 600 else 0.25
+"""Short runs make some 40 calls a second, because they share the processor with other tests."""
+HEALS = "every agent tells the truth after each round"
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(900 + 3 * SECONDS)]
-
-
-@pytest.fixture
-def fleet(tmp_path: Path, servers: int) -> Iterator[Fleet]:
-    if reason := reason_against():
-        pytest.skip(reason)
-    names = [f"s{number}" for number in range(1, servers + 1)] + [f"c{number}" for number in range(1, CLIENTS + 1)]
-    with Lan(names).running() as lan, Fleet(lan, tmp_path).running() as fleet:
-        yield fleet
+pytestmark = [pytest.mark.process, pytest.mark.timeout(900 + 5 * SECONDS)]
 
 
 @pytest.mark.parametrize(("seed", "servers"), RUNS)
-def test_nothing_is_lost_and_nothing_is_made_up(fleet: Fleet, seed: int, servers: int) -> None:
-    history = History()
-    title = f"seed {seed}, {servers} servers, {CLIENTS} clients"
-    try:
-        catalogs = asyncio.run(_run(fleet, history, seed))
-    except BaseException as error:
-        error.add_note("\n".join(f"{fault}" for fault in history.faults[-5:]))
-        _keep(f"{title}, which failed", history, {})
-        raise
-    addresses = {client.name: client.host.address for client in fleet.clients}
-    verdicts = {
-        "nothing acknowledged is lost": checks.nothing_acknowledged_is_lost(history, catalogs),
+def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, servers: int) -> None:
+    if reason := reason_against():
+        pytest.skip(reason)
+    names = [f"s{number}" for number in range(1, servers + 1)] + [f"c{number}" for number in range(1, CLIENTS + 1)]
+    with Lan(names).running() as lan, Fleet(lan, tmp_path, other_rostra(tmp_path / "code")).running() as fleet:
+        history = History()
+        title = f"seed {seed}, {servers} servers, {CLIENTS} clients, second 0 at {time.strftime('%H:%M:%S')}"
+        verdicts = asyncio.run(_run(fleet, history, seed))
+    verdicts |= {
         "reads are linearizable": checks.reads_are_linearizable(history),
         "watches wake in time": checks.watches_wake_in_time(history),
-        "DNS forgets the dead": checks.dns_forgets_the_dead(history, addresses),
+        "DNS forgets the dead": checks.dns_forgets_the_dead(history, {agent.name: agent.host.address for agent in fleet.all}),
+        "locks have one holder": checks.locks_have_one_holder(history),
+        "living holders keep their locks": checks.living_holders_keep_locks(history),
+        "the log leaves room": checks.the_log_leaves_room(history),
         "errors are clear": checks.errors_are_clear(history),
     }
-    _keep(title, history, verdicts)
-    print(f"{title}: {len(history.calls)} calls, {len(history.faults)} faults")
-    assert {name: problems[:5] for name, problems in verdicts.items() if problems} == {}
+    summary = _summary(title, history, verdicts)
+    folder = Path(REPORTS or tmp_path)
+    folder.mkdir(parents=True, exist_ok=True)
+    (folder / f"seed-{seed}.html").write_text(render(title, history, verdicts))
+    (folder / f"seed-{seed}.txt").write_text(f"{summary}\n")
+    if any(verdicts.values()):
+        pytest.fail(f"{summary}\nlogs and calls: {_keep_evidence(fleet, history, folder / f'seed-{seed}')}", pytrace=False)
+    print(summary)
     assert len(history.calls) > 5 * (history.now_s() / history.pressure), "the load was not worth the name"
 
 
-async def _run(fleet: Fleet, history: History, seed: int) -> Mapping[str, set[str]]:
-    """Returns the names of all nodes, as each agent has them at the end."""
-    rng = random.Random(seed)
-    async with Load(fleet, history, random.Random(rng.random()), PAUSE_S if SECONDS else BRIEF_PAUSE_S).running() as load:
-        if SECONDS:
-            await Nemesis(fleet, history, rng).run(load, SECONDS)
-        else:
-            await Nemesis(fleet, history, rng, haste=2.5).run(load, 0.0, IN_BRIEF)
-        await load.write_last()
-        async with asyncio.timeout(stretched(SEEN_LIMIT_S)):
-            await load.until_watched()
-    history.note_pressure()
-    return {agent.name: {node["Node"] for node in _nodes(agent.name, fleet)} for agent in fleet.all}
+async def _run(fleet: Fleet, history: History, seed: int) -> dict[str, Sequence[str]]:
+    """Returns the verdicts that need the living cluster. The first round that does not heal ends the run."""
+    with contextlib.closing(Calls(history)) as calls:
+        load = Load(fleet, history, calls, random.Random(seed), PAUSE_S)
+        comparison = Comparison(fleet, history, calls, load)
+        rounds = ROUNDS or rounds_of(seed, SECONDS)
+        nemesis = Nemesis(fleet, history, calls, load, comparison, haste=1.0 if rounds else 2.5)
+        try:
+            async with load.running():
+                await nemesis.run(seed, rounds or IN_BRIEF)
+                try:
+                    await asyncio.wait_for(load.write_last(), stretched(SEEN_LIMIT_S))
+                except TimeoutError:
+                    raise AssertionError(f"the last write did not reach the watchers of {load.unwatched}") from None
+                await comparison.until_true()
+                lost = checks.nothing_acknowledged_is_lost(history, await comparison.catalogs())
+        except ExceptionGroup as group:
+            return {HEALS: [f"{nemesis.doing}: {reason}" for reason in _reasons(group)]}
+        finally:
+            history.note_pressure()
+    return {HEALS: [], "nothing acknowledged is lost": lost}
 
 
-def _nodes(name: str, fleet: Fleet) -> Sequence[Mapping[str, str]]:
-    answer = eventually(lambda: fleet[name].get("/v1/catalog/nodes"), 20.0)
-    assert answer.status_code == 200, answer.text
-    return answer.json()
+def _reasons(error: BaseException) -> list[str]:
+    if isinstance(error, ExceptionGroup):
+        return [reason for each in error.exceptions for reason in _reasons(each)]
+    return [str(error) if isinstance(error, AssertionError) else "".join(traceback.format_exception(error))]
 
 
-def _keep(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) -> None:
-    if REPORTS:
-        folder = Path(REPORTS)
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / f"{title.split(',')[0].replace(' ', '-')}.html").write_text(render(title, history, verdicts))
+def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]) -> str:
+    lines = [f"{title}: {len(history.calls)} calls in {history.now_s():.0f} s"]
+    for fault in history.faults:
+        times = f"{fault.began_s:6.1f} to {fault.mended_s:5.1f} s, over at {fault.whole_s:5.1f} s"
+        lines.append(f"{times}: {fault.name} [{' '.join(fault.agents)}]")
+    for name, problems in verdicts.items():
+        if problems:
+            lines += [f"BROKEN ({len(problems)}): {name}", *(f"  {problem}" for problem in problems[:3])]
+    return "\n".join(lines)
+
+
+def _keep_evidence(fleet: Fleet, history: History, folder: Path) -> Path:
+    folder.mkdir(exist_ok=True)
+    for agent in fleet.all:
+        shutil.copy(agent.log, folder)
+    (folder / "calls.txt").write_text("".join(f"{each}\n" for each in (*history.rollbacks, *history.calls)))
+    return folder

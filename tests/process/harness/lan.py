@@ -42,9 +42,9 @@ class Host:
     address: str
     client_address: str
 
-    def program(self) -> Program:
-        """rostra, on this host."""
-        ours = prepared_rostra()
+    def program(self, other: Program | None = None) -> Program:
+        """This rostra, or another program, on this host."""
+        ours = other or prepared_rostra()
         return replace(ours, command=["ip", "netns", "exec", self.namespace, *ours.command], namespace=self.namespace)
 
 
@@ -73,6 +73,8 @@ class Lan:
         self._claim, number = _claim_network()
         self._networks = f"10.{100 + number}.1", f"10.{100 + number}.2"
         self._bridges = f"{self._tag}a", f"{self._tag}b"
+        self.own_address = f"{self._networks[1]}.254"
+        """The address at which the hosts reach the test, on the network that is never harmed."""
         self._cut: set[tuple[str, str]] = set()
         self._shaped: set[str] = set()
         self._has_netem = False
@@ -151,7 +153,7 @@ class Lan:
             _ip("link", "add", bridge, "type", "bridge")
             _ip("link", "set", bridge, *UNSEEN)
             _ip("link", "set", bridge, "up")
-        _ip("address", "add", f"{self._networks[1]}.254/24", "dev", self._bridges[1])
+        _ip("address", "add", f"{self.own_address}/24", "dev", self._bridges[1])
         for host in self.hosts.values():
             _ip("netns", "add", host.namespace)
             _ip("-n", host.namespace, "link", "set", "lo", "up")

@@ -16,4 +16,9 @@ def stretched(limit_s: float) -> float:
     What is promised is promised of a machine that is not overrun; a test that fails because others run beside it says nothing. A hang, or
     a time that is another one than promised, is still told apart; what it takes to the tenth of a second is measured in ``benchmarks/``.
     """
-    return limit_s * max(ALWAYS, os.getloadavg()[0] / CORES)
+    return limit_s * max(ALWAYS, overload())
+
+
+def overload() -> float:
+    """Programs that want each core, 1 at least. For a limit that is mostly timers and that a test must really hold the product to."""
+    return max(1.0, os.getloadavg()[0] / CORES)

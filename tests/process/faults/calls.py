@@ -1,0 +1,125 @@
+"""Single requests to an agent. None raises an error for a bad answer, and those that the checks need are recorded in the history."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import itertools
+import json
+import math
+from collections import defaultdict
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+import dns.asyncquery
+import dns.exception
+import dns.message
+import dns.rcode
+
+from rostra.client.connection import Connection
+
+from ..harness.http import Json
+from .access import SERVICE, acting_as
+from .fleet import HTTP_PORT, Agent
+from .history import Call, History, Kind
+from .values import label_of
+
+LIMIT_S: Final = 12.0
+ANSWER_BYTES_MAX: Final = 1 << 30
+DNS_LIMIT_S: Final = 3.0
+AFTER_FAILURE_S: Final = 0.3
+KEYS: Final = "large/"
+"""A register whose name begins so is a key; any other is the metadata of a node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """``problem`` is empty for status 200. ``status`` is 0 if there was no answer."""
+
+    status: int
+    problem: str
+    body: Json = None
+    index: int = 0
+
+
+class Calls:
+    """Uses the connections of ``rostra.client``, because httpx would need as much processor time as the agents."""
+
+    def __init__(self, history: History) -> None:
+        self._history = history
+        self._idle: dict[Agent, list[Connection]] = defaultdict(list)
+
+    def close(self) -> None:
+        for connection in itertools.chain(*self._idle.values()):
+            connection.close()
+
+    async def ask(self, agent: Agent, method: str, path: str, token: str = "load", body: Json = b"", within_s: float = LIMIT_S) -> Answer:
+        """``token`` is the name of one. A ``body`` that is not bytes is sent as JSON."""
+        content = body if isinstance(body, bytes) else json.dumps(body).encode()
+        try:
+            async with asyncio.timeout(within_s), self._connection(agent) as connection:
+                answer = await connection.exchange(method, path, {"Host": agent.name, **acting_as(token)}, content, ANSWER_BYTES_MAX)
+        except (OSError, EOFError) as error:
+            return Answer(0, type(error).__name__)
+        if answer.status != 200:
+            return Answer(answer.status, f"{answer.status} {answer.body.decode().strip()}")
+        return Answer(200, "", answer.json() if answer.body else None, answer.index)
+
+    @asynccontextmanager
+    async def _connection(self, agent: Agent) -> AsyncIterator[Connection]:
+        idle = self._idle[agent]
+        while idle and not idle[-1].is_reusable:
+            idle.pop().close()
+        connection = idle.pop() if idle else Connection(*await asyncio.open_connection(agent.host.client_address, HTTP_PORT))
+        try:
+            yield connection
+        except BaseException:
+            connection.close()
+            raise
+        idle.append(connection)
+
+    async def change(self, kind: Kind, agent: Agent, subject: str, value: str, path: str, method: str = "PUT", **more: Any) -> bool:
+        """Gives ``subject`` this value. Returns whether that was acknowledged."""
+        call = Call(kind, agent.name, subject, self._history.now_s(), math.inf, False, value)
+        self._history.under_way.append(call)
+        problem = "given up"
+        try:
+            answer = await self.ask(agent, method, path, **more)
+            problem = "" if method == "DELETE" and answer.status == 404 else answer.problem
+        finally:
+            self._history.under_way.remove(call)
+            self._history.calls.append(replace(call, ended_s=self._history.now_s(), is_certain=not problem, problem=problem))
+        if problem:
+            await asyncio.sleep(AFTER_FAILURE_S)
+        return not problem
+
+    async def read(self, kind: Kind, agent: Agent, register: str, query: str = "", **more: Any) -> tuple[Call, int]:
+        """Returns the call as it is recorded, and the index for a watch."""
+        began, is_key = self._history.now_s(), register.startswith(KEYS)
+        answer = await self.ask(agent, "GET", f"/v1/{'kv' if is_key else 'catalog/node'}/{register}{query}", **more)
+        value, position = "", 0
+        if answer.body and is_key:
+            value, position = label_of(base64.b64decode(answer.body[0]["Value"] or "")), answer.body[0]["ModifyIndex"]
+        elif answer.body:
+            value, position = answer.body["Node"]["Meta"]["value"], answer.body["Node"]["ModifyIndex"]
+        problem = "" if is_key and answer.status == 404 else answer.problem
+        return self.note(kind, agent, register, began, value, position, problem), answer.index
+
+    async def look_up(self, agent: Agent, qtype: str) -> tuple[str, str]:
+        """The service in DNS, sorted: addresses for A, ``NODE:PORT`` for SRV. Returns them and the problem."""
+        question = dns.message.make_query(f"{SERVICE}.service.consul.", qtype, flags=0, use_edns=0)
+        try:
+            answer = await dns.asyncquery.udp(question, agent.host.client_address, port=8600, timeout=DNS_LIMIT_S)
+        except (dns.exception.DNSException, OSError) as error:
+            return "", type(error).__name__
+        records = [record for rrset in answer.answer for record in rrset]
+        found = [f"{record.target[0].decode()}:{record.port}" if qtype == "SRV" else record.to_text() for record in records]
+        return " ".join(sorted(found)), "" if answer.rcode() == dns.rcode.NOERROR else answer.rcode().name
+
+    def note(self, kind: Kind, agent: Agent, subject: str, began_s: float, value: str, position: int = 0, problem: str = "") -> Call:
+        """Records a call that ends now."""
+        call = Call(kind, agent.name, subject, began_s, self._history.now_s(), not problem, value, position, problem)
+        self._history.calls.append(call)
+        return call

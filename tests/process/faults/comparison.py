@@ -1,0 +1,123 @@
+"""After the faults have ended: asks every living agent over DNS and HTTP, until all say what really runs and what was really stored."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from ..harness.http import Json
+from ..harness.pressure import overload
+from . import checks, truth
+from .access import SERVICE
+from .calls import Answer, Calls
+from .fleet import Agent, Fleet
+from .history import History, Kind
+from .load import FLOODED, LARGE, REGISTERS, TOKEN_USES, VALID, Load
+from .locks import KEPT, holder_in
+
+LIMIT_S: Final = 45.0
+AFTER_SPLIT_LIMIT_S: Final = 120.0
+"""Members that took each other for dead try again only every 30 s, and each time one at random."""
+PAUSE_S: Final = 1.0
+SHOWN: Final = 4
+"""Differences of each agent in a message."""
+
+
+class Untrue(AssertionError):
+    """An agent still did not tell the truth when the time was over."""
+
+
+class Comparison:
+    """The load goes on meanwhile."""
+
+    def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load) -> None:
+        self._fleet = fleet
+        self._history = history
+        self._calls = calls
+        self._load = load
+        self._tokens_since_s = 0.0
+
+    async def until_true(self, limit_s: float = LIMIT_S) -> str:
+        """Returns the difference that was seen last, if any. Raises ``Untrue`` after ``limit_s``, which is longer on an overrun machine."""
+        began, stretch, wanting = self._history.now_s(), 1.0, ""
+        for part in (self._what_runs, self._what_is_stored):
+            while found := await self._differences(part):
+                wanting, stretch = found[0], max(stretch, overload())
+                if (waited_s := self._history.now_s() - began) > limit_s * stretch:
+                    found += await self._differences(self._what_is_stored) if part == self._what_runs else []
+                    off = " ".join(agent.name for agent in self._fleet.all if not agent.is_on) or "none"
+                    raise Untrue("\n  ".join([f"not true after {waited_s:.0f} s (limit {limit_s:.0f} s, machines off: {off})", *found]))
+                await asyncio.sleep(PAUSE_S)
+        if len(self._fleet.living) == len(self._fleet.all):
+            self._tokens_since_s = began
+        return wanting
+
+    async def catalogs(self) -> dict[str, set[str]]:
+        """The names of all nodes, as each living agent has them."""
+        answers = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._fleet.living}
+        assert not any(answer.problem for answer in answers.values()), {name: answer.problem for name, answer in answers.items()}
+        return {name: {node["Node"] for node in answer.body} for name, answer in answers.items()}
+
+    async def _differences(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> list[str]:
+        for agent in self._fleet.all:
+            agent.supervise()
+        return [line for lines in await asyncio.gather(*map(part, self._fleet.living)) for line in lines[:SHOWN]]
+
+    async def _what_runs(self, agent: Agent) -> list[str]:
+        fleet, health = self._fleet, f"/v1/health/service/{SERVICE}"
+        addresses = {each.name: each.host.address for each in fleet.all}
+        servers, off = [each.name for each in fleet.servers], [each.name for each in fleet.all if not each.is_on]
+        expected = truth.Truth(addresses, servers, off, fleet.services.deployed, fleet.services.failing).expected()
+        paths = (f"{health}?passing", f"{health}?passing&stale", health, "/v1/catalog/nodes", "/v1/health/state/any", f"/v1/kv/{KEPT}")
+        passing, stale, listed, nodes, states, lock, members, raft = await asyncio.gather(
+            *(self._get(agent, path) for path in paths),
+            *(self._get(agent, path, "operator") for path in ("/v1/agent/members", "/v1/operator/raft/configuration")),
+        )
+        seen = {
+            "living members": _shown(members, truth.members_in),
+            "instances in DNS": "".join(await self._calls.look_up(agent, "SRV")),
+            "addresses in DNS": "".join(await self._calls.look_up(agent, "A")),
+            "passing instances": _shown(passing, truth.instances_in),
+            "passing instances, stale": _shown(stale, truth.instances_in),
+            "all instances": _shown(listed, truth.instances_in),
+            "the holder of the lock": lock.problem or holder_in(lock)[0],
+        }
+        seen |= {f"node {node}": nodes.problem or states.problem or truth.state_in(nodes.body, states.body, node) for node in addresses}
+        voters = [] if raft.problem else [server["Node"] for server in raft.body["Servers"] if server["Voter"]]
+        seen |= {f"server {node}": raft.problem or ("votes" if node in voters else "has no vote") for node in servers}
+        return checks.differences(agent.name, expected, seen)
+
+    async def _what_is_stored(self, agent: Agent) -> list[str]:
+        """A stale read shows whether the agent's own copy has caught up. Only servers have a copy of the keys."""
+        asked_s = self._history.now_s()
+        nodes = await self._get(agent, "/v1/catalog/nodes")
+        if nodes.problem:
+            return checks.differences(agent.name, {"the nodes": {"a list"}}, {"the nodes": nodes.problem})
+        seen, subjects, ways = {}, {}, [(Kind.READ, ""), (Kind.STALE_READ, "?stale")]
+        for register in (*REGISTERS, *LARGE, *FLOODED):
+            for kind, query in ways if register in REGISTERS else [ways[agent in self._fleet.servers]]:
+                call, _ = await self._calls.read(kind, agent, register, query)
+                subjects[register + query], seen[register + query] = register, call.problem or call.value
+        changed = {call.subject for call in self._history.of(Kind.TOKEN) if call.ended_s > self._tokens_since_s}
+        for token in sorted(changed | set(self._load.tokens)):
+            for path in TOKEN_USES:
+                subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(await self._get(agent, path, token))
+        seen["a key without a token"] = _validity(await self._get(agent, TOKEN_USES[-1], ""))
+        seen["a write"] = (await self._calls.ask(agent, "PUT", f"/v1/kv/written-at/{agent.name}")).problem or "done"
+        possible = checks.possible_values(self._history, asked_s)
+        expected = {"a write": {"done"}, "a key without a token": {""}} | {question: possible[name] for question, name in subjects.items()}
+        lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
+        return checks.differences(agent.name, expected, seen) + lost
+
+    async def _get(self, agent: Agent, path: str, token: str = "load") -> Answer:
+        return await self._calls.ask(agent, "GET", path, token)
+
+
+def _shown(answer: Answer, show: Callable[[Json], str]) -> str:
+    return answer.problem or show(answer.body)
+
+
+def _validity(answer: Answer) -> str:
+    """The empty text for a token that is refused."""
+    return {200: VALID, 404: VALID, 403: ""}.get(answer.status, answer.problem)

@@ -1,0 +1,75 @@
+"""A program on a client's machine that wants a lock. Its sessions have no TTL, so only the health of the node can end them."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import math
+from collections.abc import Mapping
+from typing import Final
+
+from .calls import Answer, Calls
+from .checks import SESSION_LIVES
+from .fleet import Agent
+from .history import History, Kind
+
+KEPT: Final = "locks/kept"
+HOLDS_S: Final[Mapping[str, float]] = {KEPT: math.inf, "locks/passed": 1.5}
+"""For how long a holder keeps each lock."""
+PAUSE_S: Final = 0.7
+
+
+def holder_in(answer: Answer) -> tuple[str, str]:
+    """The node and the session that hold a lock, from a read of its key; empty texts if it is free."""
+    if not answer.body or not answer.body[0].get("Session"):
+        return "", ""
+    return base64.b64decode(answer.body[0]["Value"]).decode(), answer.body[0]["Session"]
+
+
+class Contender:
+    """Uses a new session for each turn, and records each answer that shows it as the holder."""
+
+    def __init__(self, calls: Calls, history: History, agent: Agent, lock: str) -> None:
+        self._calls = calls
+        self._history = history
+        self._agent = agent
+        self._lock = lock
+
+    async def run(self) -> None:
+        while True:
+            await asyncio.sleep(PAUSE_S)
+            created = await self._ask("PUT", "/v1/session/create", body={"LockDelay": "1ms"})
+            if created.body and await self._take(session := created.body["ID"]):
+                await self._hold(session)
+                await self._ask("PUT", f"/v1/session/destroy/{session}")
+
+    async def _take(self, session: str) -> bool:
+        """Returns False if the session has ended first."""
+        while True:
+            began = self._history.now_s()
+            answer = await self._ask("PUT", f"/v1/kv/{self._lock}?acquire={session}", body=self._agent.name.encode())
+            if answer.body:
+                self._calls.note(Kind.HOLD, self._agent, self._lock, began, session)
+                return True
+            if "invalid session" in answer.problem.lower():
+                return False
+            node, holder = holder_in(await self._ask("GET", f"/v1/kv/{self._lock}"))
+            if node == self._agent.name and holder != session:  # the end of an earlier session failed, or was rolled back
+                await self._ask("PUT", f"/v1/session/destroy/{holder}")
+            await asyncio.sleep(2 * PAUSE_S)
+
+    async def _hold(self, session: str) -> None:
+        until = self._history.now_s() + HOLDS_S[self._lock]
+        while self._history.now_s() < until:
+            await asyncio.sleep(PAUSE_S)
+            began = self._history.now_s()
+            answer = await self._ask("GET", f"/v1/kv/{self._lock}")
+            if holder_in(answer)[1] == session:
+                self._calls.note(Kind.HOLD, self._agent, self._lock, began, session)
+            elif answer.status in (200, 404):
+                lives = (await self._ask("GET", f"/v1/session/info/{session}")).body
+                self._calls.note(Kind.LOSS, self._agent, self._lock, began, session, problem=SESSION_LIVES if lives else "")
+                return
+
+    async def _ask(self, method: str, path: str, body: object = b"") -> Answer:
+        return await self._calls.ask(self._agent, method, path, body=body)

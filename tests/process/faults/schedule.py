@@ -1,0 +1,77 @@
+"""Which faults a run has, and which of them happen at once. The seed and the length of the run decide all of it."""
+
+from __future__ import annotations
+
+import math
+import random
+from collections.abc import Sequence
+from typing import Final, TypeAlias
+
+Round: TypeAlias = tuple[str, ...]
+"""One fault, or two at once. After each round, every agent must tell the truth again."""
+
+PUT_BACK: Final = "put storage back"
+SOME_STAY_OFF: Final = "power cut, some stay off"
+PROCESSES: Final = (
+    "kill a server",
+    "kill the leader",
+    "kill a majority",
+    "kill all servers",
+    "kill a client",
+    "pause the leader",
+    "pause an agent",
+    "stop a server",
+    "a client leaves",
+    "a service fails",
+    "power cut",
+    SOME_STAY_OFF,
+)
+NETWORK: Final = (
+    "cut off the leader",
+    "split in two",
+    "the leader is not heard",
+    "the leader hears nothing",
+    "delay packets",
+    "lose packets",
+    "links come and go",
+)
+DISKS: Final = ("fill a disk", "fill all disks")
+LARGE_VALUES: Final = ("large values, a restart", "large values, one misses", "more than a disk holds")
+ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK)
+
+IN_BRIEF: Final[Sequence[Round]] = (
+    ("kill the leader", "delay packets"),
+    ("pause the leader", "fill a disk"),
+    ("cut off the leader", "stop a server"),
+    (PUT_BACK, "lose packets"),
+    ("large values, one misses", "kill a client"),
+    (SOME_STAY_OFF,),
+)
+"""One of each sort, for a run of about a minute."""
+
+ROUND_S: Final = 15.0
+"""About the time of a round on an idle machine, with the recovery."""
+PAIR_SHARE: Final = 0.8
+
+
+def rounds_of(seed: int, seconds: float) -> list[Round]:
+    """Faults are drawn from a shuffled deck, so a long run has all of them. Half of the runs end with machines that stay off."""
+    rng = random.Random(seed)
+    deck: list[str] = []
+    rounds: list[Round] = []
+
+    def draw(beside: str = "") -> str:
+        while not (fitting := [name for name in deck if _fit(name, beside)]):
+            deck.extend(rng.sample([*ALL, PUT_BACK], len(ALL) + 1))  # twice, because it changes what every check expects
+        deck.remove(fitting[0])
+        return fitting[0]
+
+    for left in reversed(range(math.ceil(seconds / ROUND_S))):
+        first = SOME_STAY_OFF if left == 0 and rng.random() < 0.5 else draw()
+        rounds.append(tuple(rng.sample([first, draw(first)], 2)) if rng.random() < PAIR_SHARE else (first,))
+    return rounds
+
+
+def _fit(one: str, other: str) -> bool:
+    """Two floods of large values would write the same keys."""
+    return one != other and not (one in LARGE_VALUES and other in LARGE_VALUES)

@@ -1,0 +1,53 @@
+"""The instances of the service that really run. One HTTP server of the test answers the health checks of all of them."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Final
+
+from ..harness.http import Json
+from .access import SERVICE
+
+FIRST_PORT: Final = 80
+"""The port of the instance that each client has in its configuration."""
+
+
+class Services:
+    """An instance is named ``NODE:PORT``. ``deployed`` are those that an agent was told of; ``failing`` answer their checks with 503."""
+
+    def __init__(self, address: str) -> None:
+        self.deployed: set[str] = set()
+        self.failing: set[str] = set()
+        failing = self.failing
+
+        class Health(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                with contextlib.suppress(ConnectionError):  # the agent was killed
+                    self.send_response_only(503 if self.path[1:] in failing else 200)
+                    self.end_headers()
+
+        self._server = ThreadingHTTPServer((address, 0), Health)
+        self._url = f"http://{address}:{self._server.server_address[1]}"
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        with self._server:
+            threading.Thread(target=self._server.serve_forever, daemon=True).start()
+            try:
+                yield
+            finally:
+                self._server.shutdown()
+
+    @contextlib.contextmanager
+    def failure_of(self, instance: str) -> Iterator[None]:
+        self.failing.add(instance)
+        yield
+        self.failing.remove(instance)
+
+    def definition(self, node: str, port: int) -> Json:
+        """For a configuration file and for the API."""
+        check = {"http": f"{self._url}/{node}:{port}", "interval": "2s", "timeout": "10s"}
+        return {"name": SERVICE, "id": f"{SERVICE}-{port}", "port": port, "check": check}

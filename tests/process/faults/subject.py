@@ -1,0 +1,18 @@
+"""The rostra under test: this one, ``ROSTRA_FAULTS_VERSION=COMMIT`` of this repository, or ``ROSTRA_FAULTS_COMMAND=PATH/bin/rostra``."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from ..deploy.previous import program_of
+from ..harness.program import Program
+
+
+def other_rostra(folder: Path) -> Program | None:
+    """The rostra that a variable names, if any. The code of a commit is unpacked in ``folder``."""
+    if command := os.environ.get("ROSTRA_FAULTS_COMMAND"):
+        return Program([str(Path(command).absolute())])
+    if version := os.environ.get("ROSTRA_FAULTS_VERSION"):
+        return program_of(version, folder)
+    return None

@@ -1,0 +1,24 @@
+"""The seed decides the faults, and thirty short runs have all of them."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from .schedule import ALL, SOME_STAY_OFF, rounds_of
+
+
+def test_a_seed_repeats_its_faults() -> None:
+    assert rounds_of(7, 60) == rounds_of(7, 60) != rounds_of(8, 60)
+
+
+def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs() -> None:
+    runs = [rounds_of(seed, 60) for seed in range(1, 31)]
+    rounds = [names for run in runs for names in run]
+    counts = Counter(name for names in rounds for name in names)
+    assert min(counts[name] for name in ALL) >= 3
+    assert len({frozenset(names) for names in rounds if len(names) == 2}) >= 70
+    assert sum(SOME_STAY_OFF in run[-1] for run in runs) >= 10
+
+
+def test_one_long_run_has_every_fault() -> None:
+    assert {name for names in rounds_of(1, 600) for name in names} == set(ALL)
