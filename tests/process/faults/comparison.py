@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from ..harness.http import Json
-from ..harness.pressure import overload
+from ..harness.pressure import extra_s
 from . import checks, truth
 from .access import SERVICE
 from .calls import Answer, Calls
@@ -17,6 +17,8 @@ from .load import FLOODED, LARGE, REGISTERS, TOKEN_USES, VALID, Load
 from .locks import KEPT, holder_in
 
 LIMIT_S: Final = 45.0
+WORK_S: Final = 15.0
+"""The part of a limit that needs the processor. A missing node has the other 30 s to become critical."""
 AFTER_SPLIT_LIMIT_S: Final = 120.0
 """Members that took each other for dead try again only every 30 s, and each time one at random."""
 PAUSE_S: Final = 1.0
@@ -40,11 +42,11 @@ class Comparison:
 
     async def until_true(self, limit_s: float = LIMIT_S) -> str:
         """Returns the difference that was seen last, if any. Raises ``Untrue`` after ``limit_s``, which is longer on an overrun machine."""
-        began, stretch, wanting = self._history.now_s(), 1.0, ""
+        began, more_s, wanting = self._history.now_s(), 0.0, ""
         for part in (self._what_runs, self._what_is_stored):
             while found := await self._differences(part):
-                wanting, stretch = found[0], max(stretch, overload())
-                if (waited_s := self._history.now_s() - began) > limit_s * stretch:
+                wanting, more_s = found[0], max(more_s, extra_s(WORK_S))
+                if (waited_s := self._history.now_s() - began) > limit_s + more_s:
                     found += await self._differences(self._what_is_stored) if part == self._what_runs else []
                     off = " ".join(agent.name for agent in self._fleet.all if not agent.is_on) or "none"
                     raise Untrue("\n  ".join([f"not true after {waited_s:.0f} s (limit {limit_s:.0f} s, machines off: {off})", *found]))

@@ -19,15 +19,15 @@ from rostra.testing.addresses import NETWORK, Ports, addresses
 
 from ..harness.http import PLAIN, Api
 from ..harness.ports import free_port
-from ..harness.pressure import overload
+from ..harness.pressure import extra_s
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 from ..harness.waiting import Stopwatch, eventually
+from .comparison import LIMIT_S, WORK_S
 from .subject import other_rostra
 from .truth import instances_in, state_in
 from .values import label_of, value_of
 
-LIMIT_S = 45.0
 START_LIMIT_S = 60.0
 LABELS = {f"large/{number}": f"large/{number}/500000" for number in range(200)}
 
@@ -112,10 +112,10 @@ def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(machines: list
         "dig names exactly the living instance": lambda: all(_dig_names(machine, [client]) for machine in living),
         "/v1/health/service names exactly the living instance": lambda: all(_health_names(machine, client) for machine in living),
     }
-    stretch = 1.0
+    limit_s = LIMIT_S
     for promise, holds in promises.items():
         problem = ""
-        while watch.elapsed_s <= LIMIT_S * (stretch := max(stretch, overload())):
+        while watch.elapsed_s <= (limit_s := max(limit_s, LIMIT_S + extra_s(WORK_S))):
             try:
                 eventually(holds, 0.25, promise)
             except AssertionError as error:
@@ -123,7 +123,7 @@ def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(machines: list
             else:
                 break
         print(f"{watch.elapsed_s:5.1f} s after the start: {promise}")
-        assert watch.elapsed_s <= LIMIT_S * stretch, f"not within {LIMIT_S * stretch:.0f} s: {promise}; {problem}; logs in {tmp_path}"
+        assert watch.elapsed_s <= limit_s, f"not within {limit_s:.0f} s: {promise}; {problem}; logs in {tmp_path}"
 
 
 def _voters(machine: Machine) -> int:

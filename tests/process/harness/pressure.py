@@ -20,5 +20,10 @@ def stretched(limit_s: float) -> float:
 
 
 def overload() -> float:
-    """Programs that want each core, 1 at least. For a limit that is mostly timers and that a test must really hold the product to."""
+    """Programs that want each core, 1 at least."""
     return max(1.0, os.getloadavg()[0] / CORES)
+
+
+def extra_s(work_s: float) -> float:
+    """What an overrun machine adds to a limit of which only ``work_s`` is work. The rest is timers, which take no longer there."""
+    return work_s * (overload() - 1)
