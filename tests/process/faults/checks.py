@@ -129,6 +129,12 @@ def dns_forgets_the_dead(history: History, addresses: Mapping[str, str]) -> list
     ]
 
 
+def dns_never_denies_the_service(history: History) -> list[str]:
+    """From the first round on, the service is always registered. Resolvers would remember NXDOMAIN; an agent that does not know fails."""
+    since_s = history.shifts[0].at_s if history.shifts else math.inf
+    return [f"{call}, but the service exists" for call in history.of(Kind.DNS) if call.problem == "NXDOMAIN" and call.began_s > since_s]
+
+
 def nothing_acknowledged_is_lost(history: History, catalogs: Mapping[str, set[str]], asked_s: float = math.inf) -> list[str]:
     """``catalogs``: the names of all nodes, as each agent had them when it was asked. Those that a rollback undid must be gone."""
     standing = history.eras(Kind.REGISTER)[-1]

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -126,15 +125,15 @@ class Agent:
         yield
         self._fills -= 1
         if not self._fills:
+            _resize(self.data, DISK_BYTES)
             (self.data / BALLAST).unlink()
 
     def _fill(self) -> None:
-        with (self.data / BALLAST).open("ab", buffering=0) as file:
-            with contextlib.suppress(OSError):  # quicker than writing, but the agent may have taken some of the room meanwhile
-                os.posix_fallocate(file.fileno(), file.tell(), shutil.disk_usage(self.data).free)
-            with contextlib.suppress(OSError):
-                while file.write(bytes(1 << 16)):
-                    pass
+        """The disk shrinks first, because to write hundreds of MB takes seconds. If the data has just grown, it keeps its size."""
+        _resize(self.data, min(DISK_BYTES, shutil.disk_usage(self.data).used + (1 << 20)), check=False)
+        with (self.data / BALLAST).open("ab", buffering=0) as file, contextlib.suppress(OSError):
+            while file.write(bytes(1 << 16)):
+                pass
 
     def copy_data(self) -> None:
         """The process must be paused or off."""
@@ -142,6 +141,7 @@ class Agent:
 
     def put_data_back(self) -> None:
         """The process must be off."""
+        _resize(self.data, DISK_BYTES)
         for path in self.data.iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         _copy(self.folder / "copy", self.data)
@@ -211,6 +211,10 @@ def _copy(source: Path, target: Path) -> None:
 
 def _mount(folder: Path) -> None:
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=0700", "tmpfs", str(folder)], check=True, timeout=60)
+
+
+def _resize(folder: Path, size_bytes: int, *, check: bool = True) -> None:
+    subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(folder)], check=check, timeout=60)
 
 
 def _unmount(folder: Path) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from . import checks, truth
-from .history import Absence, Call, Fault, History, Kind, Rollback
+from .history import Absence, Call, Fault, History, Kind, Rollback, Shift
 from .schedule import PUT_BACK
 from .values import SIZE_MAX, label_of, value_of
 
@@ -71,6 +71,14 @@ def test_a_dead_client_in_dns_is_found_once_all_agents_knew_it() -> None:
     found.absences.append(Absence("c1", 8, 25))
     (problem,) = checks.dns_forgets_the_dead(found, {"c1": "10.0.0.4", "c2": "10.0.0.5"})
     assert problem.startswith("[20.00 to 20.10 s at s1: dns")
+
+
+def test_nxdomain_is_found_once_the_service_is_registered() -> None:
+    answers = ((0, "NXDOMAIN"), (5, "SERVFAIL"), (7, "NXDOMAIN"))
+    found = history(*(Call(Kind.DNS, "s1", "web", at, at + 1, False, problem=problem) for at, problem in answers))
+    found.shifts.append(Shift(3, "all"))
+    (problem,) = checks.dns_never_denies_the_service(found)
+    assert problem.startswith("[7.00 to")
 
 
 def test_a_lost_registration_is_found() -> None:

@@ -59,6 +59,7 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
         "reads are linearizable": checks.reads_are_linearizable(history),
         "watches wake in time": checks.watches_wake_in_time(history),
         "DNS forgets the dead": checks.dns_forgets_the_dead(history, {agent.name: agent.host.address for agent in fleet.all}),
+        "DNS never denies the service": checks.dns_never_denies_the_service(history),
         "locks have one holder": checks.locks_have_one_holder(history),
         "living holders keep their locks": checks.living_holders_keep_locks(history),
         "the log leaves room": checks.the_log_leaves_room(history),

@@ -8,7 +8,9 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -22,13 +24,14 @@ from ..harness.ports import free_port
 from ..harness.pressure import extra_s
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import Stopwatch, eventually
+from ..harness.waiting import NOT_YET, Stopwatch, eventually
 from .comparison import LIMIT_S, WORK_S
 from .subject import other_rostra
 from .truth import instances_in, state_in
 from .values import label_of, value_of
 
 START_LIMIT_S = 60.0
+PAUSE_S = 0.5
 LABELS = {f"large/{number}": f"large/{number}/500000" for number in range(200)}
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("dig"), pytest.mark.timeout(600)]
@@ -112,18 +115,28 @@ def test_after_a_power_cut_a_majority_tells_the_truth_within_45_s(machines: list
         "dig names exactly the living instance": lambda: all(_dig_names(machine, [client]) for machine in living),
         "/v1/health/service names exactly the living instance": lambda: all(_health_names(machine, client) for machine in living),
     }
+    with ThreadPoolExecutor(len(promises)) as threads:
+        outcomes = dict(zip(promises, threads.map(lambda holds: _wait_for(holds, watch), promises.values()), strict=True))
+    for promise, (seconds, problem) in outcomes.items():
+        print(f"{seconds:5.1f} s after the start: {promise}{problem and ': NO'}")
+    assert {promise: problem for promise, (_, problem) in outcomes.items() if problem} == {}, f"the logs are in {tmp_path}"
+
+
+def _wait_for(holds: Callable[[], bool], watch: Stopwatch) -> tuple[float, str]:
+    """Returns when the promise held or its time was over, and what was wrong in that case."""
     limit_s = LIMIT_S
-    for promise, holds in promises.items():
+    while True:
         problem = ""
-        while watch.elapsed_s <= (limit_s := max(limit_s, LIMIT_S + extra_s(WORK_S))):
-            try:
-                eventually(holds, 0.25, promise)
-            except AssertionError as error:
-                problem = str(error).partition("; at last: ")[2]
-            else:
-                break
-        print(f"{watch.elapsed_s:5.1f} s after the start: {promise}")
-        assert watch.elapsed_s <= limit_s, f"not within {limit_s:.0f} s: {promise}; {problem}; logs in {tmp_path}"
+        try:
+            holds()
+        except NOT_YET as error:
+            problem = f"{type(error).__name__}: {error}"
+        limit_s = max(limit_s, LIMIT_S + extra_s(WORK_S))
+        if watch.elapsed_s > limit_s:
+            return watch.elapsed_s, f"not within {limit_s:.0f} s. {problem}"
+        if not problem:
+            return watch.elapsed_s, ""
+        time.sleep(PAUSE_S)
 
 
 def _voters(machine: Machine) -> int:
