@@ -41,10 +41,10 @@ ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK)
 
 IN_BRIEF: Final[Sequence[Round]] = (
     ("kill the leader", "delay packets"),
-    ("pause the leader", "fill a disk"),
-    ("cut off the leader", "stop a server"),
+    ("pause the leader", "fill all disks"),
+    ("cut off the leader", "kill a client"),
     (PUT_BACK, "lose packets"),
-    ("large values, one misses", "kill a client"),
+    ("large values, one misses", "stop a server"),
     (SOME_STAY_OFF,),
 )
 """One of each sort, for a run of about a minute."""
