@@ -27,9 +27,10 @@ class TopicSubscription:
     """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
     the view has a snapshot, and may be read.
 
-    ``number`` is its number on the stream (0: not on the stream). ``subscribed_at`` and ``live_at`` are positions; ``live_at`` is None
-    until the topic is live. ``parts`` are the entries of an incomplete snapshot. ``offered``: the server may resume the topic instead of
-    sending a snapshot. ``resumes_to`` is the index that the deltas of a resumed topic have to reach.
+    ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
+    and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
+    ``offered``: the server may resume the topic instead of sending a snapshot.
+    ``resumes_to`` is the index that the deltas of a resumed topic have to reach.
     """
 
     __slots__ = (
@@ -42,6 +43,7 @@ class TopicSubscription:
         "pins",
         "resumes_to",
         "subscribed_at",
+        "token",
         "topic",
         "view",
         "visible_set",
@@ -60,6 +62,7 @@ class TopicSubscription:
         """Resets all that belongs to the stream."""
         self.number = 0
         self.subscribed_at = 0
+        self.token = ""
         self.live_at: int | None = None
         self.parts: list[Entry] | None = None
         self.offered = False
@@ -205,7 +208,11 @@ class Subscriptions:
         if subscription.live_at is not None:
             self.changes += 1
         if subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING):
-            self._drop(subscription)
+            if self.token_of(subscription.topic) in ("", subscription.token):
+                self._drop(subscription)
+            else:  # a reader with the right token has come since the topic was subscribed
+                self._unsubscribe(subscription)
+                self._subscribe(subscription)
             return None
         subscription.live_at = subscription.resumes_to = None
         if part.visible_set != subscription.visible_set:  # the rights of the token changed, perhaps in the middle of a snapshot
@@ -283,7 +290,7 @@ class Subscriptions:
         view = subscription.view
         subscription.offered = subscription.loaded and view.history == self.history.name and view.index > 0
         index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
-        token = self.token_of(subscription.topic)
+        token = subscription.token = self.token_of(subscription.topic)
         self._outbox.append(Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set))
 
     def _drop(self, subscription: TopicSubscription) -> None:
@@ -317,6 +324,9 @@ class Subscriptions:
     def _release(self, subscription: TopicSubscription) -> None:
         del self._topics[subscription.topic]
         self.changes += 1
+        self._unsubscribe(subscription)
+
+    def _unsubscribe(self, subscription: TopicSubscription) -> None:
         if subscription.number:
             del self._numbers[subscription.number]
             self._outbox.append(Unsubscribe(subscription.number))

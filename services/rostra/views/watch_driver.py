@@ -310,6 +310,8 @@ class WatchDriver:
                 else:
                     metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
                 self._came_live(self.subscriptions.snapshot(event))
+                if self.subscriptions.has_requests:
+                    self._to_send.set()
                 while self.subscriptions.dropped:
                     coming = self._coming.pop(self.subscriptions.dropped.popleft(), None)
                     if coming is not None:

@@ -229,3 +229,17 @@ def test_a_subscription_that_the_server_ended_is_made_anew_when_wanted_again(sub
     assert subscriptions.get_or_add(WEB, 0.0) is not web
     with pytest.raises(NotReady):
         subscriptions.ended(Ended(subscriptions.nodes.number, NotReady("no")))
+
+
+def test_a_topic_that_was_subscribed_while_no_token_was_known_is_subscribed_again_for_a_new_reader(subscriptions: Subscriptions) -> None:
+    """After all rights were forgotten, the topics of a token are on the next stream before the token is."""
+    web = subscriptions.get_or_add(Topic(TopicKind.SERVICE, "web", "shop"), 0.0)
+    subscriptions.open(CLUSTER)
+    first = sent(subscriptions)[-1]
+    subscriptions.token_of = lambda topic: "secret"
+    assert subscriptions.snapshot(SnapshotPart(web.number, 10, (), visible_set="anonymous")) is None
+    ended, again = sent(subscriptions)
+    assert (first.token, ended, again.token) == ("", Unsubscribe(first.subscription), "secret")
+    assert (web.loaded, list(subscriptions.dropped)) == (False, [])
+    assert subscriptions.snapshot(SnapshotPart(web.number, 10, (), visible_set="less")) is None
+    assert list(subscriptions.dropped) == [web]
