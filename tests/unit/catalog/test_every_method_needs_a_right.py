@@ -120,7 +120,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
 """The requests that show or change something if the caller may."""
 ELSEWHERE = {"RemoveServer", "RenewSessions"}
 """What they do is seen neither in the answer nor in the log."""
-NOT_RECORDS = {"meta", "index", "present", "more", "position", "now_ms", "reaches_ms", "time_ms"}
+NOT_RECORDS = {"hides_keys", "meta", "index", "present", "more", "position", "now_ms", "reaches_ms", "time_ms"}
 
 
 @pytest.fixture

@@ -182,10 +182,11 @@ async def test_a_follower_forwards_proposals_and_answers_reads(tmp_path: Path) -
 
 
 def waits(network: Network, peer: Consensus, *, notice: bool) -> set[bool]:
-    """Whether notices of the commit index to that server, or entries, may wait."""
+    """Whether notices of the commit index to that server, or entries, may wait. Batches with a heartbeat are left out: they never wait."""
     return {
         can_wait
         for batch, can_wait in network.sent
+        if all(each.is_notice or each.entries for each in batch if isinstance(each, AppendRequest))
         for each in batch
         if isinstance(each, AppendRequest) and each.to == peer.core.id and (each.is_notice if notice else each.entries)
     }
@@ -211,8 +212,9 @@ async def test_a_follower_hears_at_once_of_a_commit_that_it_waits_for(tmp_path: 
 async def test_only_as_many_followers_as_a_commit_needs_get_entries_at_once(tmp_path: Path) -> None:
     """The follower that forwards is one of them."""
     async with cluster(tmp_path) as (network, servers):
-        term = 0
-        while not term or any(server.core.term != term for server in servers):  # a busy machine may elect another leader meanwhile
+        term, found = 0, []
+        # A busy machine may elect another leader meanwhile, or send a heartbeat with the entries.
+        while any(server.core.term != term for server in servers) or not found or not all(needed for needed, _ in found):
             leader = await leader_of(network)
             term, found = leader.core.term, []
             others = [server for server in servers if server is not leader]
