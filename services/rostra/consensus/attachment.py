@@ -104,9 +104,14 @@ class Attachment:
             self._changed.clear()
             await self._changed.wait()
 
+    @property
+    def _needs_restore(self) -> bool:
+        """Whether only a snapshot can continue the state: the log no longer has the next entry."""
+        return self._restore_due or self._sent_index < self._host.view.log.base_index
+
     def _take(self) -> Delivery | None:
         log = self._host.view.log
-        if self._restore_due or self._sent_index < log.base_index:
+        if self._needs_restore:
             return self._take_restore()
         if self._snapshot_wanted:
             wanted, self._snapshot_wanted = self._snapshot_wanted, 0
@@ -173,7 +178,7 @@ class Attachment:
 
     def _is_taken(self, end: int) -> bool:
         """Delivers the entries up to ``end`` by a call. Returns False if the stream must deliver them."""
-        if self.take is None or self._restore_due or not 0 < end - self._sent_index <= FEW_ENTRIES:
+        if self.take is None or self._needs_restore or not 0 < end - self._sent_index <= FEW_ENTRIES:
             return False
         entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=FEW_BYTES)
         if entries[-1].index != end or not self.take(committed(entries)):

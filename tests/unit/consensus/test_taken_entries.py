@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from types import SimpleNamespace
 
-from rostra.consensus.attachment import FEW_ENTRIES
+import pytest
+
+from rostra.consensus.attachment import FEW_ENTRIES, Attachment, Restore
 from rostra.model.consensus import CommittedEntry
 
+from .helpers import Cluster
 from .test_driver import Open, commands_until, last_index, leading, open_stores  # noqa: F401
+from .test_store import snapshot
 
 
 async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(open_stores: Open) -> None:  # noqa: F811
@@ -35,3 +40,13 @@ async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(
         end = last_index(await consensus.propose(many))
         assert await commands_until(near, end) == many
         assert taken == [b"a", b"b"]
+
+
+async def test_a_state_machine_a_few_entries_behind_a_snapshot_from_the_leader_gets_the_snapshot() -> None:
+    log, meta = Cluster(1)["n1"].core.log, snapshot(5)
+    log.restore(5, meta.term, meta.time_ns)
+    view = SimpleNamespace(log=log, snapshot=meta, deliverable_index=5, commit_index=5)
+    near = Attachment(SimpleNamespace(view=view), applied_index=2, restore=False, primary=True, window_bytes=1 << 20)
+    near.take = lambda entries: pytest.fail("the log no longer has these entries")
+    near.wake()
+    assert await anext(near) == Restore(meta)
