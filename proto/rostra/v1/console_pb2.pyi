@@ -1473,8 +1473,11 @@ class FindResponse(_message.Message):
     META_FIELD_NUMBER: _builtins.int
     HITS_FIELD_NUMBER: _builtins.int
     HIDES_KEYS_FIELD_NUMBER: _builtins.int
+    TOO_MANY_KEYS_FIELD_NUMBER: _builtins.int
     hides_keys: _builtins.bool
     """Whether the caller may not list all keys, so that hits may be missing."""
+    too_many_keys: _builtins.bool
+    """Whether there are too many keys to search within all names. Keys that begin with the text are still found."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Freshness and index."""
@@ -1489,10 +1492,11 @@ class FindResponse(_message.Message):
         meta: _common_pb2.ReadMeta | None = ...,
         hits: _abc.Iterable[Global___Hit] | None = ...,
         hides_keys: _builtins.bool = ...,
+        too_many_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_keys", b"hides_keys", "hits", b"hits", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_keys", b"hides_keys", "hits", b"hits", "meta", b"meta", "too_many_keys", b"too_many_keys"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

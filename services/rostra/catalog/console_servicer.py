@@ -31,7 +31,7 @@ from rostra.catalog.console.messages import (
 )
 from rostra.catalog.console.overview import Problems, well_since_ms
 from rostra.catalog.console.rows import NodeRow
-from rostra.catalog.console.scans import instances, search
+from rostra.catalog.console.scans import has_too_many_keys, instances, search
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
 from rostra.catalog.datacenters import in_any_datacenter
 from rostra.catalog.history import ServiceHistory
@@ -200,7 +200,9 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         finder = Finder(request.query, request.limit)
         meta, caller = await self._read(request.header, request.read, HEALTH)
         hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), self._lists_key(caller))
-        return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=self._hides_keys(caller))
+        hides = self._hides_keys(caller)
+        too_many = not hides and has_too_many_keys(self._state.store)
+        return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=hides, too_many_keys=too_many)
 
     async def _changes(self, request: console_pb2.ListChangesRequest, caller: Caller) -> console_pb2.ListChangesResponse:
         changes = ChangeList(self._state.changes, request, caller, now_ms())

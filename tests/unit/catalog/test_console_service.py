@@ -9,8 +9,10 @@ from pathlib import Path
 import pytest
 
 from rostra.catalog import console_servicer
+from rostra.catalog.console import scans
 from rostra.errors import BadRequest
 from rostra.model.catalog import Check, HealthStatus, Node, Registration, Service
+from rostra.model.keys import KeyOperation, KeyVerb
 from rostra.role_clients.catalog import ReadOptions
 from rostra.rpc.caller import acting_for
 from rostra.v1 import console_pb2
@@ -244,3 +246,13 @@ async def test_an_answer_says_if_the_key_list_policy_hides_keys(tmp_path: Path, 
         assert [each.hides_keys for each in answers] == [hides, hides]
     finally:
         await stop(world.task)
+
+
+async def test_find_says_if_it_has_not_searched_within_all_keys(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scans, "MAX_KEYS", 1)
+    found = []
+    for key in (b"a", b"b/needle"):
+        await world.role.writes.write(KeyOperation(KeyVerb.SET, key))
+        answer = await world.console.find("needle")
+        found.append((len(answer.hits), answer.too_many_keys))
+    assert found == [(0, False), (0, True)]

@@ -65,6 +65,11 @@ async def _search_instances(finder: Finder, store: Store, caller: Caller) -> Non
             finder.add(hit, (key[1], address.lower(), place.lower()))
 
 
+def has_too_many_keys(store: Store) -> bool:
+    """Whether ``search`` looks within only some of the names of the keys."""
+    return len(store.keys) > MAX_KEYS
+
+
 def _keys(store: Store, query: str) -> Iterator[bytes]:
     """The keys to look at: first those that begin with the text as it was written, then the others."""
     first = query.encode()

@@ -137,6 +137,7 @@ function find(page) {
       "div",
       { id: "hits", role: "listbox", "aria-label": t("find.label"), hidden: !isOpen },
       isOpen && (nothing || [options, hides(answer) && h("p", { class: "quiet" }, t("find.hidden"))]),
+      isOpen && answer?.too_many_keys && h("p", { class: "quiet" }, t("find.too_many_keys")),
     ),
   );
 }

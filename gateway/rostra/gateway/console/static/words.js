@@ -29,6 +29,10 @@ const WORDS = {
   "find.label": ["Find a service, node, address, tag or key", "查找服务、节点、地址、标签或键"],
   "find.nothing": ["Nothing has “{text}” in its name, address or tags.", "没有名称、地址或标签包含“{text}”。"],
   "find.hidden": ["This token may hide further hits.", "此令牌可能隐藏了其他结果。"],
+  "find.too_many_keys": [
+    "There are many keys: type the beginning of a name to search all of them.",
+    "键太多：输入名称的开头才能搜索全部。",
+  ],
   "find.service": ["service", "服务"],
   "find.node": ["node", "节点"],
   "find.instance": ["instance", "实例"],
