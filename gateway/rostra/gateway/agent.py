@@ -11,6 +11,7 @@ from typing import Any, Final
 import msgspec
 
 from rostra.access.levels import Level, Resource
+from rostra.access.operations import GossipOperation
 from rostra.errors import NotFound
 from rostra.filters import MEMBER, compile_filter
 from rostra.gateway.answer import DONE, FILTERED, TEXT, VARY, Answer, HttpError, StreamedAnswer
@@ -19,7 +20,7 @@ from rostra.gateway.coordinates import CoordinateRecord, coordinate_record
 from rostra.gateway.members import MemberRecord, member_record
 from rostra.gateway.request import Request, is_set, required_flag
 from rostra.gateway.settings import GatewaySettings
-from rostra.gateway.upstreams import AgentApi, GossipApi
+from rostra.gateway.upstreams import AgentApi, Authorize, GossipApi
 from rostra.model.catalog import NO_SEGMENT
 from rostra.model.coordinates import Coordinate
 from rostra.role_clients.gossip import LAN, WAN
@@ -39,7 +40,15 @@ LOG_LEVELS: Final = {
 class AgentEndpoints:
     """Each public method is an endpoint. Without ``callers``, access control is off."""
 
-    def __init__(self, agent: AgentApi, gossip: GossipApi, settings: GatewaySettings, callers: Callers | None = None) -> None:
+    def __init__(
+        self,
+        agent: AgentApi,
+        gossip: GossipApi,
+        settings: GatewaySettings,
+        callers: Callers | None = None,
+        authorize: Authorize | None = None,
+    ) -> None:
+        self._authorize = authorize
         self._agent = agent
         self._gossip = gossip
         self._settings = settings
@@ -88,6 +97,8 @@ class AgentEndpoints:
         return DONE
 
     async def force_leave(self, request: Request) -> Answer:
+        if self._authorize is not None:
+            await self._authorize(GossipOperation.FORCE_LEAVE, request.tail)
         try:
             await self._gossip.force_leave(request.tail, "prune" in request.parameters, pool(request))
         except NotFound:

@@ -14,6 +14,7 @@ from rostra.gateway.remote_datacenters import Datacenters, no_path, other_datace
 from rostra.gateway.request import Parameters, Request
 from rostra.gateway.request_rights import RIGHTS, On, row_variant
 from rostra.gateway.request_token import request_token
+from rostra.model.secret import is_secret
 from rostra.rpc.caller import CLIENT, TOKEN
 from rostra.views.callers import EVERYBODY, Callers, Rights
 
@@ -41,16 +42,26 @@ class Guard:
         datacenter: str = "",
         datacenters: Datacenters | None = None,
     ) -> None:
-        self.is_on = is_on or (callers is not None and callers.is_on)
+        self._is_on = is_on
         self._node = node
         self._callers = callers
         self._default_token = default_token
         self._datacenter = datacenter
         self._datacenters = datacenters
 
+    @property
+    def is_on(self) -> bool:
+        """Whether this process looks tokens up. It changes when the catalog says so."""
+        return self._is_on if self._callers is None else self._callers.is_on
+
+    def is_idle_for(self, request: Request) -> bool:
+        """Whether there is nothing to check, and no token to pass on."""
+        return not self.is_on and not self.secret_of(request)
+
     def secret_of(self, request: Request) -> str:
-        """The secret that the request acts for."""
-        return request_token(request) or self._default_token()
+        """The secret that the request acts for. Without access control, a text that cannot be passed on counts as no token."""
+        secret = request_token(request) or self._default_token()
+        return secret if self.is_on or is_secret(secret) else ""
 
     def secret_in(self, query: bytes, headers: Mapping[bytes, bytes]) -> str:
         """``secret_of`` a request that is not parsed yet."""
@@ -75,6 +86,8 @@ class Guard:
         try:
             return self._datacenters.reach(elsewhere).callers
         except NoPath as error:
+            if not self.is_on:  # the catalog may know a path already
+                return self._callers
             raise no_path() from error
 
     async def admit(self, route: Route, request: Request) -> Request:
@@ -82,7 +95,7 @@ class Guard:
         lacks one that the endpoint always needs."""
         if route.method != "GET":
             CLIENT.set(request.client)
-        if not self.is_on:
+        if self.is_idle_for(request):
             return request
         secret = self.secret_of(request)
         TOKEN.set(secret)

@@ -95,7 +95,11 @@ class WriteCycle:
         try:
             parameters = Parameters(self._query.decode("latin-1")) if self._query else NO_PARAMETERS
             self._request = Request(route.method, self._path, self._tail, parameters, self._headers, self.body, client, self._raw_path)
-            if route.command is not None and not door.guard.is_on and (not route.is_long(self.body) or may_begin_request()):
+            if (
+                route.command is not None
+                and door.guard.is_idle_for(self._request)
+                and (not route.is_long(self.body) or may_begin_request())
+            ):
                 command = route.command.prepare(self._request)
         except Exception as error:
             self._answer(self._failure(error))

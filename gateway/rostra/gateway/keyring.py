@@ -12,14 +12,15 @@ from typing import Final, TypeVar
 
 from msgspec import Struct, field
 
-from rostra.access.levels import Level, Resource
-from rostra.errors import RostraError, Unsupported
+from rostra.access.caller import UNKNOWN_TOKEN
+from rostra.access.operations import GossipOperation
+from rostra.errors import PermissionDenied, RostraError, Unsupported
 from rostra.gateway.answer import DONE, Answer, HttpError
 from rostra.gateway.bodies import Body, decode_body
 from rostra.gateway.catalog import render_json
 from rostra.gateway.request import Parameters, Request
 from rostra.gateway.settings import GatewaySettings
-from rostra.gateway.upstreams import GossipApi
+from rostra.gateway.upstreams import Authorize, GossipApi
 from rostra.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
 from rostra.views.callers import Callers, present_caller
 
@@ -27,6 +28,11 @@ RELAY_FACTOR_MAX: Final = 5
 KEY_SIZES: Final = (16, 24, 32)
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
 _FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
+_OPERATIONS: Final = {
+    KeyAction.INSTALL: GossipOperation.INSTALL_KEY,
+    KeyAction.USE: GossipOperation.USE_KEY,
+    KeyAction.REMOVE: GossipOperation.REMOVE_KEY,
+}
 
 Outcome = TypeVar("Outcome", bound=KeyList | KeyChange)
 
@@ -49,9 +55,12 @@ class KeyringRecord(Struct, rename="pascal"):
 
 
 class KeyringEndpoints:
-    """Each public method is an endpoint. Without ``callers``, access control is off."""
+    """Each public method is an endpoint. The catalog judges it (``authorize``), and so does this agent (``callers``)."""
 
-    def __init__(self, gossip: GossipApi, settings: GatewaySettings, callers: Callers | None = None) -> None:
+    def __init__(
+        self, gossip: GossipApi, settings: GatewaySettings, callers: Callers | None = None, authorize: Authorize | None = None
+    ) -> None:
+        self._authorize = authorize
         self._gossip = gossip
         self._settings = settings
         self._callers = callers
@@ -59,7 +68,7 @@ class KeyringEndpoints:
     async def list_keys(self, request: Request) -> Answer:
         """The keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
-        await self._require(Level.READ, "Reading keyring denied by ACLs")
+        await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
         pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
         found = await self._in_each(pools, lambda pool: self._gossip.list_keys(pool, relay_factor=factor))
         datacenter = self._settings.datacenter
@@ -82,16 +91,21 @@ class KeyringEndpoints:
         key, factor = _key(request.body), _relay_factor(request.parameters)
         if _local_only(request.parameters):
             raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
-        await self._require(Level.WRITE, "Modifying keyring denied due to ACLs")
+        await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
         if not (await self._gossip.get_status()).identity.server:
             raise Unsupported("keys are changed in both gossip pools at once, but a client agent is only in one: ask a server")
         await self._in_each(await self._pools(), lambda pool: self._gossip.change_key(action, key, pool, relay_factor=factor))
         return DONE
 
-    async def _require(self, level: Level, refusal: str) -> None:
+    async def _require(self, operation: GossipOperation, refusal: str) -> None:
         """Raises 500 if the token of the request lacks the right, as in Consul."""
+        try:
+            if self._authorize is not None:
+                await self._authorize(operation, "")
+        except PermissionDenied as error:
+            raise error if UNKNOWN_TOKEN in str(error) else HttpError(500, refusal) from None
         caller = await present_caller(self._callers)
-        if caller is not None and not caller.allows(Resource.KEYRING, level):
+        if caller is not None and not caller.allows(*operation.right):
             raise HttpError(500, refusal)
 
     async def _pools(self) -> Sequence[str]:

@@ -15,6 +15,7 @@ from rostra.gateway.upstreams import CoordinateApi, GossipApi
 from rostra.model.catalog import CoordinateUpdate
 from rostra.model.coordinates import Coordinate
 from rostra.role_clients.gossip import LAN
+from rostra.rpc.caller import TOKEN
 from rostra.views.callers import Callers, present_caller
 
 KEPT_S: Final = 1.0
@@ -45,9 +46,9 @@ class NodeCoordinates:
         """By the nodes that the token may read."""
 
     async def scope(self) -> str:
-        """Names the nodes that the token of the request may read."""
+        """Names the nodes that the token of the request may read. If only the catalog knows that, each token has a name of its own."""
         caller = await present_caller(self._callers)
-        return caller.visible_set(Resource.NODE) if caller is not None else ""
+        return caller.visible_set(Resource.NODE) if caller is not None else TOKEN.get()
 
     async def __call__(self) -> Mapping[str, Coordinate]:
         """Returns the coordinates. Raises if gossip does not answer. If the catalog does not, its last coordinates are used."""

@@ -42,7 +42,7 @@ from rostra.gateway.read import Read
 from rostra.gateway.request import Parameters, Request, decode_path
 from rostra.gateway.request_log import StartedRequest, started
 from rostra.model.consistency import Consistency
-from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.callers import Rights
 
 if TYPE_CHECKING:
     from rostra.gateway.door import Door
@@ -442,13 +442,10 @@ class HttpProtocol(HttpToolsProtocol):
         read."""
         if LANGUAGE in headers or ORIGIN in headers or NAMESPACE in headers or PARTITION in headers:
             return None
-        accepted, secret, rights = headers.get(b"accept-encoding", b""), "", EVERYBODY
-        if self.door.guard.is_on:
-            secret = self.door.guard.secret_in(query, headers)
-            known = self.door.guard.rights_now(secret)
-            if known is None:
-                return None
-            rights = known
+        accepted, secret = headers.get(b"accept-encoding", b""), self.door.guard.secret_in(query, headers)
+        rights = self.door.guard.rights_now(secret)
+        if rights is None:
+            return None
         read = self.door.prepared.get((self.url, accepted, rights.scope))
         if read is None:
             made = self._prepare(path, query, accepted, connection, rights)

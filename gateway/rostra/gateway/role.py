@@ -46,6 +46,7 @@ from rostra.gateway.transactions import TransactionEndpoint
 from rostra.gateway.upstreams import (
     AclApi,
     AgentApi,
+    Authorize,
     CoordinateApi,
     EventsApi,
     EventSender,
@@ -96,12 +97,14 @@ class GatewayRole:
         explanations: DnsExplanations,
         acl: AclApi | None = None,
         callers: Callers | None = None,
+        authorize: Authorize | None = None,
         default_token: Callable[[], str] = lambda: "",
         rates: Rates | None = None,
     ) -> None:
         """With ``tls``, HTTPS is served too if ``settings`` has a port for it. Without ``datacenters`` there is only this one. Without
         ``autopilot`` its endpoints answer with an error. ``servers_elsewhere`` returns the Raft servers of another datacenter.
-        ``explanations`` says what is in DNS. Without ``acl``, access control is off. ``callers`` knows what a token may do;
+        ``explanations`` says what is in DNS. Without ``acl``, there are no routes for it. ``callers`` knows what a token may do;
+        ``authorize`` asks the catalog about operations through gossip;
         ``default_token`` returns that of requests without one. After a change of ``rates``, call ``reload``."""
         node_coordinates = NodeCoordinates(gossip, coordinates, callers)
         self._reads = reads = Reads(reader, node_coordinates, settings)
@@ -112,7 +115,7 @@ class GatewayRole:
         endpoints = Endpoints(
             catalog=catalog,
             writes=CatalogWrites(writer, datacenters, settings),
-            agent=AgentEndpoints(agent, gossip, settings, callers),
+            agent=AgentEndpoints(agent, gossip, settings, callers, authorize),
             local=LocalEndpoints(agent, reads.query_slots, settings),
             events=EventEndpoints(events, event_sender, reads.query_slots, settings),
             status=StatusReads(raft, datacenters, settings),
@@ -131,7 +134,7 @@ class GatewayRole:
             queries=QueryEndpoints(queries, reads.query_slots, settings),
             transactions=TransactionEndpoint(keys, reader, settings),
             autopilot=AutopilotEndpoints(autopilot or NoAutopilot(), settings),
-            keyring=KeyringEndpoints(gossip, settings, callers),
+            keyring=KeyringEndpoints(gossip, settings, callers, authorize),
             raft=RaftOperator(raft, servers_elsewhere or _no_other_datacenter, settings),
             snapshot=SnapshotEndpoints(snapshots, writer, settings),
             metrics=Metrics(settings),
@@ -164,6 +167,8 @@ class GatewayRole:
             datacenters=datacenters,
         )
         self.door = Door(self.table, reads, keys, writer, settings, guard, rates)
+        if callers is not None:
+            callers.on_switch = self._forget_reads
         self._sockets = Sockets(self.door, settings, tls)
         self._started = False
 
@@ -188,6 +193,10 @@ class GatewayRole:
         self.door.rules.pages.read_only = read_only
         self._reads.query_slots.limit = limits.blocked_queries
         self._reads.results.max_bytes = limits.answer_bytes
+
+    def _forget_reads(self) -> None:
+        self.door.memo.clear()
+        self.door.prepared.clear()
 
     async def start(self) -> None:
         """Opens the sockets. Raises an error that names the address if one cannot be bound."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
+from rostra.access.operations import GossipOperation
 from rostra.access.questions import Question, Verdict
 from rostra.model.access import AccessKind, AccessRecord, Policy, Replication, Role, Token
 from rostra.model.catalog import Check, CoordinateUpdate, HealthStatus, Service
@@ -23,6 +24,9 @@ from rostra.role_clients.queries import QueryClient
 from rostra.role_clients.snapshot import SavedSnapshot
 
 T = TypeVar("T")
+
+Authorize = Callable[[GossipOperation, str], Awaitable[None]]
+"""Asks the catalog whether the token of the present task may do an operation, on the named member if any. Raises ``PermissionDenied``."""
 
 
 class GossipApi(Protocol):

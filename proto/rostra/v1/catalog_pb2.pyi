@@ -52,6 +52,42 @@ HEALTH_STATUS_CRITICAL: HealthStatus.ValueType  # 3
 """Not usable."""
 Global___HealthStatus: _TypeAlias = HealthStatus  # noqa: Y015
 
+class _GossipOperation:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _GossipOperationEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_GossipOperation.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    GOSSIP_OPERATION_UNSPECIFIED: _GossipOperation.ValueType  # 0
+    """Invalid."""
+    GOSSIP_OPERATION_LIST_KEYS: _GossipOperation.ValueType  # 1
+    """Lists the gossip keys. Needs keyring:read."""
+    GOSSIP_OPERATION_INSTALL_KEY: _GossipOperation.ValueType  # 2
+    """Installs a gossip key. Needs keyring:write."""
+    GOSSIP_OPERATION_USE_KEY: _GossipOperation.ValueType  # 3
+    """Makes a gossip key the primary one. Needs keyring:write."""
+    GOSSIP_OPERATION_REMOVE_KEY: _GossipOperation.ValueType  # 4
+    """Removes a gossip key. Needs keyring:write."""
+    GOSSIP_OPERATION_FORCE_LEAVE: _GossipOperation.ValueType  # 5
+    """Marks a failed member as left. Needs operator:write."""
+
+class GossipOperation(_GossipOperation, metaclass=_GossipOperationEnumTypeWrapper):
+    """GossipOperation is an operation on the whole cluster that does not go through the log."""
+
+GOSSIP_OPERATION_UNSPECIFIED: GossipOperation.ValueType  # 0
+"""Invalid."""
+GOSSIP_OPERATION_LIST_KEYS: GossipOperation.ValueType  # 1
+"""Lists the gossip keys. Needs keyring:read."""
+GOSSIP_OPERATION_INSTALL_KEY: GossipOperation.ValueType  # 2
+"""Installs a gossip key. Needs keyring:write."""
+GOSSIP_OPERATION_USE_KEY: GossipOperation.ValueType  # 3
+"""Makes a gossip key the primary one. Needs keyring:write."""
+GOSSIP_OPERATION_REMOVE_KEY: GossipOperation.ValueType  # 4
+"""Removes a gossip key. Needs keyring:write."""
+GOSSIP_OPERATION_FORCE_LEAVE: GossipOperation.ValueType  # 5
+"""Marks a failed member as left. Needs operator:write."""
+Global___GossipOperation: _TypeAlias = GossipOperation  # noqa: Y015
+
 @_typing.final
 class Node(_message.Message):
     """Node is one node of the catalog."""
@@ -1308,6 +1344,55 @@ class HandOverLeadershipResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___HandOverLeadershipResponse: _TypeAlias = HandOverLeadershipResponse  # noqa: Y015
+
+@_typing.final
+class AuthorizeOperationRequest(_message.Message):
+    """AuthorizeOperationRequest names what the agent is asked to do. It never has a key."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
+    operation: Global___GossipOperation.ValueType
+    """The operation."""
+    member: _builtins.str
+    """For GOSSIP_OPERATION_FORCE_LEAVE: the name of the member."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, request ID, deadline, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        operation: Global___GossipOperation.ValueType = ...,
+        member: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "member", b"member", "operation", b"operation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuthorizeOperationRequest: _TypeAlias = AuthorizeOperationRequest  # noqa: Y015
+
+@_typing.final
+class AuthorizeOperationResponse(_message.Message):
+    """AuthorizeOperationResponse says that the token may do it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AuthorizeOperationResponse: _TypeAlias = AuthorizeOperationResponse  # noqa: Y015
 
 @_typing.final
 class UpdateCoordinateRequest(_message.Message):

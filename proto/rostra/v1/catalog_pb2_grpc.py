@@ -76,6 +76,11 @@ class CatalogServiceStub:
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipResponse.FromString,
                 _registered_method=True)
+        self.AuthorizeOperation = channel.unary_unary(
+                '/rostra.v1.CatalogService/AuthorizeOperation',
+                request_serializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.FromString,
+                _registered_method=True)
         self.UpdateCoordinate = channel.unary_unary(
                 '/rostra.v1.CatalogService/UpdateCoordinate',
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.UpdateCoordinateRequest.SerializeToString,
@@ -174,6 +179,14 @@ class CatalogServiceServicer:
 
     def HandOverLeadership(self, request, context):
         """HandOverLeadership makes another server the leader, and returns when it leads.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def AuthorizeOperation(self, request, context):
+        """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
+        changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -279,6 +292,11 @@ def add_CatalogServiceServicer_to_server(servicer, server):
                     servicer.HandOverLeadership,
                     request_deserializer=rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipResponse.SerializeToString,
+            ),
+            'AuthorizeOperation': grpc.unary_unary_rpc_method_handler(
+                    servicer.AuthorizeOperation,
+                    request_deserializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.SerializeToString,
             ),
             'UpdateCoordinate': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateCoordinate,
@@ -539,6 +557,33 @@ class CatalogService:
             '/rostra.v1.CatalogService/HandOverLeadership',
             rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipRequest.SerializeToString,
             rostra_dot_v1_dot_catalog__pb2.HandOverLeadershipResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def AuthorizeOperation(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.CatalogService/AuthorizeOperation',
+            rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.SerializeToString,
+            rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,10 @@ class CatalogServiceStub:
     """RemoveServer removes a server from the Raft configuration. NOT_FOUND if it is not in it."""
     HandOverLeadership: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.HandOverLeadershipRequest, _catalog_pb2.HandOverLeadershipResponse]
     """HandOverLeadership makes another server the leader, and returns when it leads."""
+    AuthorizeOperation: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.AuthorizeOperationRequest, _catalog_pb2.AuthorizeOperationResponse]
+    """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
+    changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+    """
     UpdateCoordinate: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.UpdateCoordinateRequest, _catalog_pb2.UpdateCoordinateResponse]
     """UpdateCoordinate sets the coordinate of a node that is not a gossip member, as a monitoring program measured it. If the node is not
     registered, nothing happens, without an error. The coordinate stays until the node is removed.
@@ -95,6 +99,10 @@ class CatalogServiceAsyncStub(CatalogServiceStub):
     """RemoveServer removes a server from the Raft configuration. NOT_FOUND if it is not in it."""
     HandOverLeadership: _aio.UnaryUnaryMultiCallable[_catalog_pb2.HandOverLeadershipRequest, _catalog_pb2.HandOverLeadershipResponse]  # type: ignore[assignment]
     """HandOverLeadership makes another server the leader, and returns when it leads."""
+    AuthorizeOperation: _aio.UnaryUnaryMultiCallable[_catalog_pb2.AuthorizeOperationRequest, _catalog_pb2.AuthorizeOperationResponse]  # type: ignore[assignment]
+    """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
+    changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+    """
     UpdateCoordinate: _aio.UnaryUnaryMultiCallable[_catalog_pb2.UpdateCoordinateRequest, _catalog_pb2.UpdateCoordinateResponse]  # type: ignore[assignment]
     """UpdateCoordinate sets the coordinate of a node that is not a gossip member, as a monitoring program measured it. If the node is not
     registered, nothing happens, without an error. The coordinate stays until the node is removed.
@@ -184,6 +192,16 @@ class CatalogServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_pb2.HandOverLeadershipResponse, _abc.Awaitable[_catalog_pb2.HandOverLeadershipResponse]]:
         """HandOverLeadership makes another server the leader, and returns when it leads."""
+
+    @_abc_1.abstractmethod
+    def AuthorizeOperation(
+        self,
+        request: _catalog_pb2.AuthorizeOperationRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_catalog_pb2.AuthorizeOperationResponse, _abc.Awaitable[_catalog_pb2.AuthorizeOperationResponse]]:
+        """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
+        changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+        """
 
     @_abc_1.abstractmethod
     def UpdateCoordinate(

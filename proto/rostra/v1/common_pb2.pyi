@@ -19,6 +19,34 @@ else:
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class _AccessMode:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _AccessModeEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_AccessMode.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    ACCESS_MODE_UNSPECIFIED: _AccessMode.ValueType  # 0
+    """The sender is of an older version, or does not say. It fits every other mode."""
+    ACCESS_MODE_OFF: _AccessMode.ValueType  # 1
+    """There is no acl block."""
+    ACCESS_MODE_REPORT: _AccessMode.ValueType  # 2
+    """acl.report_only. It fits every other mode."""
+    ACCESS_MODE_ON: _AccessMode.ValueType  # 3
+    """Access control is enforced."""
+
+class AccessMode(_AccessMode, metaclass=_AccessModeEnumTypeWrapper):
+    """AccessMode is access control in the configuration of a process."""
+
+ACCESS_MODE_UNSPECIFIED: AccessMode.ValueType  # 0
+"""The sender is of an older version, or does not say. It fits every other mode."""
+ACCESS_MODE_OFF: AccessMode.ValueType  # 1
+"""There is no acl block."""
+ACCESS_MODE_REPORT: AccessMode.ValueType  # 2
+"""acl.report_only. It fits every other mode."""
+ACCESS_MODE_ON: AccessMode.ValueType  # 3
+"""Access control is enforced."""
+Global___AccessMode: _TypeAlias = AccessMode  # noqa: Y015
+
 class _Consistency:
     ValueType = _typing.NewType("ValueType", _builtins.int)
     V: _TypeAlias = ValueType  # noqa: Y015
@@ -93,6 +121,8 @@ class Hello(_message.Message):
     NODE_FIELD_NUMBER: _builtins.int
     DATACENTER_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
+    ACCESS_FIELD_NUMBER: _builtins.int
+    ACCESS_REFUSAL_FIELD_NUMBER: _builtins.int
     protocol_min: _builtins.int
     """Lowest protocol version that the sender supports; 1 today."""
     protocol_max: _builtins.int
@@ -103,6 +133,12 @@ class Hello(_message.Message):
     """Datacenter that the stream is for; empty: that of the asked server. The server forwards streams for other datacenters."""
     role: _builtins.str
     """The sender's role: "gossip", "consensus", "catalog", "dns", "gateway" or "local"; "client" for every other program."""
+    access: Global___AccessMode.ValueType
+    """Access control in the sender's configuration. Only streams to a catalog have it. A process believes only a catalog that it has called
+    itself: the value of a caller never changes what a catalog permits.
+    """
+    access_refusal: _builtins.str
+    """From a catalog: why it refuses all requests, with the name of the process that lacks access control. Empty if it serves."""
     @_builtins.property
     def node(self) -> Global___NodeIdentity:
         """The sender's node."""
@@ -116,10 +152,12 @@ class Hello(_message.Message):
         node: Global___NodeIdentity | None = ...,
         datacenter: _builtins.str = ...,
         role: _builtins.str = ...,
+        access: Global___AccessMode.ValueType = ...,
+        access_refusal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "datacenter", b"datacenter", "node", b"node", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "access_refusal", b"access_refusal", "cluster_id", b"cluster_id", "datacenter", b"datacenter", "node", b"node", "protocol_max", b"protocol_max", "protocol_min", b"protocol_min", "role", b"role"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

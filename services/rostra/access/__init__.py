@@ -9,6 +9,8 @@
 ``questions``    asks permissions about one name or prefix
 ``failures``     limits failed logins
 ``caller``       who a request acts for
+``operations``   the rights that operations through gossip need
+``modes``        off, report or on: what processes compare
 """
 
 from rostra.access.caller import Caller

@@ -15,8 +15,9 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.console import CatalogConsole
 from rostra.agent.current_catalog import CurrentCatalog
 from rostra.agent.datacenters import DatacenterViews, LimitedDatacenters
+from rostra.agent.judge import CatalogJudge
 from rostra.agent.keys import CatalogKeys, CatalogSessions
-from rostra.agent.members import RaftByConsensus, RaftByGossip, RemoteServers, ServersByGossip
+from rostra.agent.members import CatalogServers, RaftByConsensus, RaftByGossip, ServersByGossip
 from rostra.agent.parts import ServersPart, ViewsPart
 from rostra.agent.programs import ForwardedPrograms
 from rostra.agent.queries import CatalogQueries
@@ -76,7 +77,8 @@ def _build_views(assembly: Assembly) -> None:
         hold_s = settings.server.rpc_hold_timeout_s
         near = None if datacenter else assembly.catalog_writer
         down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
-        where: dict[str, Any] = {"role": role, "datacenter": datacenter, "near": near}
+        where: dict[str, Any] = {"role": role, "datacenter": datacenter, "near": near, "report_only": settings.acl.report_only}
+        where["expects_tokens"] = assembly.node_enforces if assembly.hub is None else assembly.hub.callers.is_on
         return Hub(upstreams, assembly.identity, **where, hold_s=hold_s, rng=assembly.rng, down_policy=down_policy)
 
     hub = make_hub()
@@ -90,6 +92,7 @@ def _build_views(assembly: Assembly) -> None:
         tokens.listen(set_recovery)
     assembly.parts.append(ViewsPart(assembly.hub))
     assembly.catalogs = AnyCatalog(upstreams)
+    assembly.control.authorize = CatalogJudge(upstreams, CurrentCatalog(upstreams, hub), hub.callers).authorize
     if role != "local":
         assembly.datacenters = DatacenterViews(assembly.identity.datacenter, assembly.catalogs, make_hub)
         assembly.parts.append(assembly.datacenters)
@@ -170,13 +173,12 @@ def _build_dns(assembly: Assembly) -> None:
     near = NodeDistances(assembly.identity.name, assembly.gossip())
     reader: Reader = hub
     datacenters: DatacenterReaders | None = assembly.datacenters
-    for_callers: Readers | None = None
     tokens = assembly.tokens
     if tokens is not None:
         reader = LimitedReader(hub, hub.callers, lambda: tokens.for_dns)
         datacenters = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, lambda: tokens.for_dns)
-        others = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, TOKEN.get)
-        for_callers = Readers(LimitedReader(hub, hub.callers, TOKEN.get), others)
+    others = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, TOKEN.get)
+    for_callers = Readers(LimitedReader(hub, hub.callers, TOKEN.get), others)
     assert assembly.upstreams is not None
     catalog = CatalogQueries(CurrentCatalog(assembly.upstreams, hub))
     queries = QueryRunner(catalog, assembly.identity.name, lambda: tokens.for_dns if tokens is not None else "")
@@ -222,11 +224,11 @@ def _build_xds(assembly: Assembly) -> Assignments:
     assert hub is not None
 
     def reader_for(token: str) -> Reader:
-        return LimitedReader(hub, hub.callers, lambda: token) if hub.callers.is_on else hub
+        return LimitedReader(hub, hub.callers, lambda: token) if token or hub.callers.is_on else hub
 
     names = Names(assembly.identity.datacenter, (dns.domain, dns.alt_domain))
     assignments = Assignments(hub, reader_for, names, only_passing=dns.only_passing)
-    DiscoveryServicer(assignments, has_access_control=hub.callers.is_on).add_to(assembly.wiring.handlers)
+    DiscoveryServicer(assignments, has_access_control=True).add_to(assembly.wiring.handlers)
     assembly.parts.append(assignments)
     return assignments
 
@@ -240,15 +242,15 @@ def _build_gateway(assembly: Assembly) -> None:
     assert assembly.upstreams is not None
     https = wiring.certificates.https
     tls = server_context(https, protocols=("http/1.1",), ask_clients=https.settings.verify_incoming) if https is not None else None
-    raft = (
-        RaftByConsensus(ConsensusClient(wiring.channel("consensus")), hub)
-        if identity.server and wiring.reaches("consensus")
-        else RaftByGossip(assembly.gossip(), identity, wiring.connector, hub)
-    )
     if not wiring.is_here("dns"):
         _build_dns(assembly)
     catalogs = assembly.catalogs
     assert catalogs is not None
+    raft = (
+        RaftByConsensus(catalogs, ConsensusClient(wiring.channel("consensus")), hub)
+        if identity.server and wiring.reaches("consensus")
+        else RaftByGossip(catalogs, assembly.gossip(), identity.datacenter, hub)
+    )
     current = CurrentCatalog(assembly.upstreams, hub)
     if settings.roles.catalog_by_gossip and not wiring.is_here("catalog"):
         wiring.handlers.add(registration_pb2_grpc.add_RegistrationServiceServicer_to_server, ForwardedPrograms(current))
@@ -272,10 +274,11 @@ def _build_gateway(assembly: Assembly) -> None:
         datacenters=assembly.datacenters,
         autopilot=catalogs,
         snapshots=CatalogSnapshots(current),
-        servers_elsewhere=partial(RemoteServers, catalogs),
+        servers_elsewhere=partial(CatalogServers, catalogs),
         coordinates=catalogs,
         acl=CatalogAcl(current, hub) if assembly.tokens is not None else None,
         callers=hub.callers,
+        authorize=assembly.control.authorize,
         default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",
         rates=assembly.rates,
     )

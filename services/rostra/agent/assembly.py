@@ -36,6 +36,8 @@ class Assembly(Struct):
     wiring: Wiring
     control: Control
     folder: DataFolder | None
+    node_enforces: bool = False
+    """This process lacks the ``acl`` block, but the gossip role of its node enforces access control."""
     rng: random.Random = field(default_factory=random.Random)
     rates: Rates = field(default_factory=Rates)
     parts: list[Role] = field(default_factory=list)
@@ -50,7 +52,7 @@ class Assembly(Struct):
     catalogs: AnyCatalog | None = None
     datacenters: DatacenterViews | None = None
     tokens: AgentTokens | None = None
-    """The agent's own tokens; None: access control is off."""
+    """The agent's own tokens; None: this process has no ``acl`` block."""
 
     @property
     def path(self) -> Path | None:

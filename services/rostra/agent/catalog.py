@@ -50,6 +50,7 @@ def build_catalog(assembly: Assembly) -> None:
         audit=_audit_settings(assembly.settings.audit),
         sessions=SessionSettings(assembly.settings.server.session_ttl_min_s, assembly.settings.server.session_ttl_multiplier),
         connect_elsewhere=assembly.wiring.connect_elsewhere,
+        node_enforces=assembly.node_enforces,
     )
     assembly.catalog_writer, assembly.near_keys = role.near_writer, role.near_keys
     assembly.wiring.handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, role.servicer)

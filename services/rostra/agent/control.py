@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
+from rostra.access.operations import GossipOperation
 from rostra.agent.departure import Consensus, hand_over, try_to_leave_raft
 from rostra.agent.host import host_facts
 from rostra.agent.neighbours import end_neighbours
@@ -81,6 +82,8 @@ class Control:
         off. Raises if the file is damaged."""
         self.reloaded: Callable[[], None] | None = None
         """Called after the effective configuration has changed."""
+        self.authorize: Callable[[GossipOperation, str], Awaitable[None]] | None = None
+        """Asks the catalog before an operation on the whole cluster; None in a process without views."""
         self.roles: Sequence[Role] = ()
         self._gossip = gossip
         self._end = end
@@ -117,6 +120,8 @@ class Control:
         return await self._gossip.join(addresses, "wan" if wan else "lan")
 
     async def force_leave(self, name: str, *, prune: bool, wan: bool) -> None:
+        if self.authorize is not None:
+            await self.authorize(GossipOperation.FORCE_LEAVE, name)
         await self._gossip.force_leave(name, prune, "wan" if wan else "lan")
 
     async def leave(self, *, is_for_all: bool = True) -> None:

@@ -22,6 +22,7 @@ from typing import Final, Protocol
 import uvloop
 from msgspec.structs import replace
 
+from rostra.access.modes import enforces
 from rostra.agent.banner import banner
 from rostra.agent.folder import DataFolder
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
@@ -36,7 +37,7 @@ from rostra.config.settings import AclTokens
 from rostra.errors import ConfigError, RostraError
 from rostra.model.identity import Identity
 from rostra.process_limits import set_agent_limits, shared_opener
-from rostra.role_clients.gossip import GossipStatus
+from rostra.role_clients.gossip import GossipClient, GossipStatus
 from rostra.telemetry import logs
 from rostra.telemetry.report import log_metrics
 
@@ -90,6 +91,17 @@ class GossipIdentity(Protocol):
     async def get_status(self, timeout_s: float = ...) -> GossipStatus: ...
 
 
+async def _gossip_enforces(gossip: GossipClient, node: str) -> bool:
+    """Whether the gossip role of the node, in another process, enforces access control. Retries until it answers."""
+    while True:
+        try:
+            members, _ = await gossip.list_members()
+        except RostraError:
+            await asyncio.sleep(IDENTITY_RETRY_S)
+        else:
+            return any(member.name == node and enforces(member.tags) for member in members)
+
+
 class Stoppable(Protocol):
     """The actions that a signal can start."""
 
@@ -123,7 +135,6 @@ class _Agent:
         from rostra.agent.control import Control
         from rostra.agent.wiring import Wiring
         from rostra.role_clients.consensus import ConsensusClient
-        from rostra.role_clients.gossip import GossipClient
         from rostra.tls.certificates import ProcessCertificates
         from rostra.tls.expiry_watch import ExpiryWatch
         from rostra.tls.material import etcd_lifetimes, utc_now
@@ -135,6 +146,7 @@ class _Agent:
         gossip = GossipClient(wiring.channel("gossip"))
         has_remote_gossip = not wiring.is_here("gossip") and wiring.addresses("gossip")
         identity = await self._fetch_identity(gossip) if has_remote_gossip else self._decide_identity(folder)
+        node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
         control = Control(
             identity,
             gossip,
@@ -145,7 +157,7 @@ class _Agent:
             folder=settings.server.data_dir or "/",
             consensus=ConsensusClient(wiring.channel("consensus")) if identity.server and wiring.reaches("consensus") else None,
         )
-        parts, doors = compose(Assembly(settings, identity, wiring, control, folder))
+        parts, doors = compose(Assembly(settings, identity, wiring, control, folder, node_enforces))
         uses_etcd_tls = settings.etcd.is_on and settings.etcd.ca_file and wiring.is_here("consensus")
         of_etcd = etcd_lifetimes(settings.etcd, utc_now()) if uses_etcd_tls else []
         if certificates.all or of_etcd:

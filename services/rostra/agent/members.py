@@ -1,14 +1,13 @@
-"""Finds the servers: from the gossip member list, from consensus, or, in another datacenter, through a catalog."""
+"""Finds the servers: from the gossip member list, from consensus, or through a catalog."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from typing import Final, Protocol, TypeVar
+from collections.abc import AsyncIterator, Sequence
+from typing import Final, Protocol
 
 from rostra.agent.any_catalog import AnyCatalog
-from rostra.agent.in_turn import ask_in_turn
-from rostra.errors import NoServers, RostraError
+from rostra.errors import RostraError
 from rostra.model.identity import Identity
 from rostra.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.model.servers import is_rostra_agent, is_server, server_address
@@ -18,8 +17,6 @@ from rostra.rpc.channels import Connector
 from rostra.views.upstreams import Upstream
 
 RETRY_S: Final = 0.5
-
-T = TypeVar("T")
 
 
 class MemberWatch(Protocol):
@@ -95,43 +92,38 @@ class ServersByGossip:
         return is_server(member.tags, self._identity.datacenter) and member.status is not MemberStatus.LEFT
 
 
-class RaftByGossip:
-    """The Raft configuration for a gateway that cannot reach consensus directly: asks the servers in the gossip member list."""
+class CatalogServers:
+    """The Raft configuration of a datacenter; empty: this one. A catalog judges each request, and records the changes."""
 
-    def __init__(self, gossip: MemberList, identity: Identity, connector: Connector, leader: LeaderSource) -> None:
+    def __init__(self, catalogs: AnyCatalog, datacenter: str = "") -> None:
+        self._catalogs = catalogs
+        self._datacenter = datacenter
+
+    async def configuration(self, *, stale: bool = False) -> Configuration:
+        return await self._catalogs.get_servers(self._datacenter, stale=stale)
+
+    async def remove(self, member: RaftMember) -> None:
+        await self._catalogs.remove_server(member, self._datacenter)
+
+    async def transfer_leader(self, node_id: str = "") -> None:
+        await self._catalogs.hand_over_leadership(node_id, self._datacenter)
+
+
+class RaftByGossip(CatalogServers):
+    """The servers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list."""
+
+    def __init__(self, catalogs: AnyCatalog, gossip: MemberList, datacenter: str, leader: LeaderSource) -> None:
+        super().__init__(catalogs)
         self._gossip = gossip
-        self._identity = identity
-        self._connector = connector
+        self._own = datacenter
         self._leader = leader
 
     async def leader_address(self) -> str:
         return self._leader.contact.leader_address
 
     async def peers(self) -> Sequence[str]:
-        return sorted(server_address(each) for each in await self._servers() if each.status is not MemberStatus.LEFT)
-
-    async def configuration(self, *, stale: bool = False) -> Configuration:
-        return await self._ask(lambda consensus: consensus.get_configuration(from_leader=not stale))
-
-    async def remove(self, member: RaftMember) -> None:
-        await self._ask(lambda consensus: consensus.remove(member))
-
-    async def transfer_leader(self, node_id: str = "") -> None:
-        await self._ask(lambda consensus: consensus.transfer_leadership(node_id))
-
-    async def _servers(self) -> Sequence[Member]:
         members, _ = await self._gossip.list_members("lan", timeout_s=1.0)
-        return [each for each in members if is_server(each.tags, self._identity.datacenter)]
-
-    async def _ask(self, what: Callable[[ConsensusClient], Awaitable[T]]) -> T:
-        """Asks one server after the other until one answers. A server forwards to the leader what only the leader can do."""
-
-        async def ask(address: str) -> T:
-            async with self._connector.connect(address) as channel:
-                return await what(ConsensusClient(channel))
-
-        addresses = [server_address(each) for each in await self._servers() if each.status is MemberStatus.ALIVE]
-        return await ask_in_turn(addresses, ask, NoServers(), again=False)
+        return sorted(server_address(each) for each in members if is_server(each.tags, self._own) and each.status is not MemberStatus.LEFT)
 
 
 class _Contact(Protocol):
@@ -146,10 +138,11 @@ class LeaderSource(Protocol):
     def contact(self) -> _Contact: ...
 
 
-class RaftByConsensus:
-    """The Raft configuration for a gateway that can reach consensus. Consensus knows a new leader earlier than the views do."""
+class RaftByConsensus(CatalogServers):
+    """The servers for a gateway that can reach consensus. Consensus knows a new leader earlier than the views do."""
 
-    def __init__(self, consensus: ConsensusClient, leader: LeaderSource) -> None:
+    def __init__(self, catalogs: AnyCatalog, consensus: ConsensusClient, leader: LeaderSource) -> None:
+        super().__init__(catalogs)
         self._consensus = consensus
         self._leader = leader
 
@@ -162,29 +155,3 @@ class RaftByConsensus:
     async def peers(self) -> Sequence[str]:
         configuration = await self._consensus.get_configuration(timeout_s=1.0)
         return sorted(member.address for member in configuration.members)
-
-    async def configuration(self, *, stale: bool = False) -> Configuration:
-        return await self._consensus.get_configuration(from_leader=not stale)
-
-    async def remove(self, member: RaftMember) -> None:
-        await self._consensus.remove(member)
-
-    async def transfer_leader(self, node_id: str = "") -> None:
-        await self._consensus.transfer_leadership(node_id)
-
-
-class RemoteServers:
-    """The servers of another datacenter. A catalog of this datacenter forwards the requests."""
-
-    def __init__(self, catalogs: AnyCatalog, datacenter: str) -> None:
-        self._catalogs = catalogs
-        self._datacenter = datacenter
-
-    async def configuration(self, *, stale: bool = False) -> Configuration:
-        return await self._catalogs.get_servers(self._datacenter, stale=stale)
-
-    async def remove(self, member: RaftMember) -> None:
-        await self._catalogs.remove_server(member, self._datacenter)
-
-    async def transfer_leader(self, node_id: str = "") -> None:
-        await self._catalogs.hand_over_leadership(node_id, self._datacenter)

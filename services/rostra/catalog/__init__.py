@@ -77,6 +77,7 @@ Work of the leader's catalog:
 ``autopilot``           keeps the Raft members equal to the servers in gossip; with ``server_health``
 ``autopilot_client``    asks the leader for the state of the servers
 ``session_expiry``      ends sessions that are not renewed; ``session_timers`` says when, pure
+``agreement``           closes a catalog without access control while other servers enforce it
 ``access_leader``       begins access control, and removes expired tokens
 ``access_replica``      copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure
 ``leader_channel``      how other servers reach the leader

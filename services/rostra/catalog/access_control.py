@@ -15,10 +15,11 @@ from msgspec.structs import replace
 from rostra.access.caller import UNKNOWN_TOKEN, Caller, ReportingCaller, unrestricted
 from rostra.access.grants import Grants
 from rostra.access.levels import Level
+from rostra.access.modes import AccessMode
 from rostra.catalog.access_reads import ResolvedToken, resolve, resolve_digest
 from rostra.catalog.state import CatalogState
 from rostra.catalog.visibility import CATALOG, KEYS, SESSIONS, visible_set
-from rostra.errors import NotReady, PermissionDenied
+from rostra.errors import NotReady, NotServed, PermissionDenied
 from rostra.model.access import ANONYMOUS_TOKEN, Token, TokenGrants
 from rostra.model.topics import ACCESS_TOPIC
 from rostra.rpc.caller import TOKEN
@@ -69,7 +70,10 @@ class AccessControl:
         settings: AccessSettings | None = None,
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
+        self.mode = AccessMode.of(enabled=settings is not None, report_only=settings is not None and settings.report_only)
         self.is_on = settings is not None
+        self.refusal = ""
+        """Why every request is refused; empty if they are not."""
         self.key_list_policy = settings is not None and settings.key_list_policy
         self._state = state
         self._catch_up = catch_up
@@ -82,6 +86,10 @@ class AccessControl:
         self._as_of: tuple[CatalogState, int] | None = None
         self._report = Refusals()
 
+    def close(self, refusal: str) -> None:
+        """Refuses every request that needs a right, with this reason. An empty one ends that."""
+        self.refusal, self.is_on = refusal, bool(refusal) or self.mode.has_tokens
+
     async def caller(self, secret: str | None = None) -> Caller:
         """The caller with this token; by default, that of the present task. Raises ``PermissionDenied`` if the token is unknown or has
         expired. One that is not known here may be new, so the state first catches up with the leader."""
@@ -89,6 +97,8 @@ class AccessControl:
         found = self.caller_now(secret)
         if found is not None:
             return found
+        if self.refusal:
+            raise NotServed(self.refusal)
         if self._resolve(secret) is None:
             await self._catch_up()
         while (resolved := self._resolve(secret)) is not None:
@@ -103,6 +113,8 @@ class AccessControl:
         """``caller`` without waiting. None if the token is unknown, or if one of its policies has to be read first."""
         if not self.is_on:
             return unrestricted()
+        if self.refusal:
+            return None
         state = self._state()
         as_of = (state, state.topics.of(ACCESS_TOPIC))
         if as_of != self._as_of:

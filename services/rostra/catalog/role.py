@@ -6,16 +6,18 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Final
 
 from msgspec import Struct
 
+from rostra.access.modes import enforces
 from rostra.catalog import metrics
 from rostra.catalog.access_control import AccessControl, AccessSettings
 from rostra.catalog.access_leader import AccessLeader
 from rostra.catalog.access_replica import AccessReplica
 from rostra.catalog.access_servicer import AclServicer
+from rostra.catalog.agreement import ServerAgreement, Surroundings
 from rostra.catalog.audit_file import AuditFile, AuditSettings
 from rostra.catalog.audit_log import AuditLog
 from rostra.catalog.autopilot import Autopilot
@@ -47,7 +49,8 @@ from rostra.catalog.stream_servicer import CatalogStreamServicer, another_cluste
 from rostra.catalog.succession import Succession
 from rostra.catalog.token_topics import TokenTopics
 from rostra.catalog.write_service import ClientWrites, NearWriter
-from rostra.errors import NotReady
+from rostra.errors import NotReady, NotServed
+from rostra.model.access import MANAGEMENT_POLICY
 from rostra.model.autopilot import AutopilotConfiguration
 from rostra.model.catalog import Command
 from rostra.model.consistency import Consistency
@@ -94,11 +97,13 @@ class CatalogRole:
         access: AccessSettings | None = None,
         audit: AuditSettings | None = None,
         connect_elsewhere: ConnectElsewhere = nowhere,
+        node_enforces: bool = False,
         rng: random.Random | None = None,
     ) -> None:
         """``autopilot`` applies until an operator writes another configuration. ``heartbeat_s`` is Raft's heartbeat interval.
         Without ``access`` there is no access control, and ``acl_servicer`` is None. Without ``audit`` there is no audit log.
-        ``connect_elsewhere`` makes a channel to another server from its address and datacenter."""
+        ``connect_elsewhere`` makes a channel to another server from its address and datacenter. ``node_enforces``: at the start, the gossip
+        role of this node has access control on."""
         initial = autopilot or AutopilotConfiguration()
         rng = rng or random.Random()
         consensus = consensus.on_behalf_of(identity, self.name)
@@ -149,7 +154,21 @@ class CatalogRole:
         self.autopilot_client = AutopilotClient(self.autopilot, self._leader)
         self.access = AccessControl(identity.datacenter, lambda: self.driver.state, self._catch_up, access)
         self._tokens = TokenTopics(self.access, lambda: self.driver.state.topics.of(ACCESS_TOPIC))
-        self.driver.publications.on_access_change = self._tokens.changed
+        self.driver.publications.on_access_change = self._access_changed
+        self.agreement: ServerAgreement | None = None
+        if access is None:
+
+            def gossip_enforces() -> bool:
+                own = self.members.members.get(identity.name)
+                return node_enforces and not observer if own is None else enforces(own.tags)
+
+            around = Surroundings(
+                has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
+                node_enforces=gossip_enforces,
+                is_leader=lambda: self.leadership.current.is_leader,
+                close=self._close,
+            )
+            self.agreement = ServerAgreement(identity, consensus, connect_elsewhere, around, observer=observer)
         self._audit_file = AuditFile(audit) if audit is not None else None
         self.audit = AuditLog(self._audit_file.append, self.access.caller_now) if self._audit_file is not None else AuditLog()
         parts = CatalogParts(
@@ -165,7 +184,7 @@ class CatalogRole:
         )
         self.near_writer: CatalogWriter = NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else self.writes
         self.near_keys = NearKeys(parts)
-        self.servicer = CatalogServicer(parts, self.autopilot_client, consensus, gossip)
+        self.servicer = CatalogServicer(parts, self.autopilot_client, consensus, gossip, self.agreement)
         self.snapshot_servicer = SnapshotServicer(parts)
         self.stream_servicer = CatalogStreamServicer(parts)
         self.keys_servicer = KeyValueServicer(parts)
@@ -181,11 +200,13 @@ class CatalogRole:
             self.acl_servicer = AclServicer(parts, access, self.access_leader, self._leader)
         self.replica = AccessReplica(parts, access.replica) if access is not None and access.replica is not None else None
         self.replication_servicer = AclReplicationServicer(parts, self._leader, self.replica) if access is not None else None
+        if self.agreement is not None:
+            self.agreement.decide()
 
     @property
     def ready(self) -> bool:
-        """Whether the state has caught up with the log at least once. This needs no leader."""
-        return self.driver.is_caught_up(self.leadership.commit_index)
+        """Whether the state has caught up with the log at least once, and requests are served. This needs no leader."""
+        return self.driver.is_caught_up(self.leadership.commit_index) and not self.access.refusal
 
     async def start(self) -> None:
         """Opens the audit log. The catalog has no other file, and no port."""
@@ -206,6 +227,8 @@ class CatalogRole:
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
                 if self._audit_file is not None:
                     tasks.create_task(self._audit_file.run(), name="catalog: audit log")
+                if self.agreement is not None:
+                    tasks.create_task(self.agreement.run(), name="catalog: agreement about access control")
                 if not self._observer:
                     tasks.create_task(self.members.run(), name="catalog: members")
                     tasks.create_task(self.missing_nodes.run(), name="catalog: missing nodes")
@@ -269,6 +292,16 @@ class CatalogRole:
         while True:
             await asyncio.sleep(ASKED_CONTACT_S)
             self.stream_servicer.tell_waiting()
+
+    def _access_changed(self, index: int, keys: Collection[str] | None) -> None:
+        self._tokens.changed(index, keys)
+        if self.agreement is not None:
+            self.agreement.decide()
+
+    def _close(self, refusal: str) -> None:
+        self.access.close(refusal)
+        if refusal:
+            self.stream_servicer.end_watches(NotServed(refusal))
 
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)

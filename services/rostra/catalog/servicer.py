@@ -7,8 +7,11 @@ from typing import Any, Final, TypeVar
 
 from rostra.access.caller import Caller
 from rostra.access.levels import Level, Resource
+from rostra.access.operations import GossipOperation
 from rostra.catalog import queries
+from rostra.catalog.agreement import ServerAgreement
 from rostra.catalog.audit import Change
+from rostra.catalog.audit_log import Recording
 from rostra.catalog.autopilot_client import AutopilotClient
 from rostra.catalog.datacenters import in_any_datacenter
 from rostra.catalog.parts import CatalogParts
@@ -43,6 +46,7 @@ from rostra.model.proto import (
 from rostra.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
 from rostra.role_clients.gossip import GossipClient
+from rostra.rpc.hold_time import HOLD_S
 from rostra.rpc.time_slices import begin_request, in_slices
 from rostra.telemetry.dns_names import warn_about_dns_names
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2
@@ -51,13 +55,29 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 MAX_ANSWER_BYTES: Final = (1 << 20) - 1024
 """A message has at most 1 MiB. Clients that need more use CatalogStreamService.Watch."""
 
+MAX_MEMBER_CHARACTERS: Final = 1024
+_OF_KEYS: Final = {
+    GossipOperation.INSTALL_KEY: Change("install", "gossip key"),
+    GossipOperation.USE_KEY: Change("use", "gossip key"),
+    GossipOperation.REMOVE_KEY: Change("remove", "gossip key"),
+}
+
 Record = TypeVar("Record")
 
 
 class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
     """Serves CatalogService."""
 
-    def __init__(self, parts: CatalogParts, autopilot: AutopilotClient, consensus: ConsensusClient, gossip: GossipClient) -> None:
+    def __init__(
+        self,
+        parts: CatalogParts,
+        autopilot: AutopilotClient,
+        consensus: ConsensusClient,
+        gossip: GossipClient,
+        agreement: ServerAgreement | None = None,
+    ) -> None:
+        self._agreement = agreement
+        self._leadership = parts.leadership
         self.datacenters = parts.datacenters
         self._consensus = consensus
         self._gossip = gossip
@@ -122,6 +142,20 @@ class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
             leader = await self._consensus.transfer_leadership(request.node_id)
             recording.outcome = CommandOutcome(self._state.applied_index)
         return catalog_pb2.HandOverLeadershipResponse(leader=leader)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def AuthorizeOperation(
+        self, request: catalog_pb2.AuthorizeOperationRequest, context: Any
+    ) -> catalog_pb2.AuthorizeOperationResponse:
+        operation = _operation(request)
+        if self._agreement is not None:  # the state of a catalog that has just started does not show yet whether the cluster has tokens
+            await self._agreement.wait_until_asked(min(timeout_s(request.header) or HOLD_S, HOLD_S))
+        consistency = Consistency.DEFAULT if self._leadership.current.leader else Consistency.STALE
+        change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
+        with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
+            (await self._reads.caller(request.header, consistency)).require(*operation.right)
+            recording.outcome = CommandOutcome(0)
+        return catalog_pb2.AuthorizeOperationResponse()
 
     @in_any_datacenter(CatalogServiceStub)
     async def UpdateCoordinate(self, request: catalog_pb2.UpdateCoordinateRequest, context: Any) -> catalog_pb2.UpdateCoordinateResponse:
@@ -254,6 +288,15 @@ class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
         request acts for. The method must read the state before its next await, so that the answer is not older than it says."""
         meta = await self._reads.wait_for_change(options, timeout_s(header), topics, lambda: queries.last_change(self._state, topics()))
         return meta, await self._access.caller()
+
+
+def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperation:
+    if len(request.member) > MAX_MEMBER_CHARACTERS:
+        raise BadRequest(f"the name of a member has at most {MAX_MEMBER_CHARACTERS} characters", field="member")
+    try:
+        return GossipOperation(request.operation)
+    except ValueError:
+        raise BadRequest(f"operation {request.operation} is not one that this version knows", field="operation") from None
 
 
 def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:

@@ -23,7 +23,7 @@ from rostra.catalog.parts import CatalogParts
 from rostra.catalog.results import CommandOutcome
 from rostra.catalog.stream_results import StreamResults, StreamWrite
 from rostra.catalog.token_topics import TokenPublisher
-from rostra.errors import BadRequest, Busy, NoPath, NotReady, PermissionDenied, Resync, RostraError
+from rostra.errors import BadRequest, Busy, NoPath, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.model.access import ANONYMOUS_SECRET, digest
 from rostra.model.catalog import Command, RestorePart
 from rostra.model.commands import command_from_proto
@@ -121,11 +121,17 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 async for answer in answers:
                     yield answer
             return
+        if refusal := self._access.refusal:
+            if opening.hello.access:  # an older watcher would take the Hello for a welcome
+                yield catalog_stream_pb2.WatchResponse(hello=self._hello())
+            raise NotServed(refusal)
         if not self._driver.is_caught_up(self._leadership.commit_index):
             raise NotReady("the catalog has not caught up with the log yet") if self._contact().known_leader else self._reads.failure()
         check_hello(opening.hello, self._driver.cluster_id)
         watch = _Watch(opening.hello)
         yield await self._welcome(opening, watch)
+        if self._access.refusal:  # closed meanwhile
+            raise NotServed(self._access.refusal)
         self._watches.add(watch)
         if opening.watch_id:
             self._watches_by_id[opening.watch_id] = watch
@@ -236,7 +242,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         """The Hello, with what the watcher's place is to the log. If the two differ, only the leader can say which one is outdated."""
         if not opening.HasField("place"):
             watch.cluster_id = self._older.cluster_id(opening.hello)
-            return catalog_stream_pb2.WatchResponse(hello=make_hello(self._identity, "catalog", watch.cluster_id))
+            return catalog_stream_pb2.WatchResponse(hello=self._hello(watch.cluster_id))
         place = Place(opening.place.index, opening.place.stamp)
         if self._driver.state.relation(place) is Relation.OTHER:
             await self._reads.wait_until_fresh(Consistency.CONSISTENT, CONFIRM_S)
@@ -384,8 +390,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _elsewhere(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)
 
-    def _hello(self) -> common_pb2.Hello:
-        return make_hello(self._identity, "catalog", self._driver.cluster_id)
+    def _hello(self, cluster_id: str = "") -> common_pb2.Hello:
+        hello = make_hello(self._identity, "catalog", cluster_id or self._driver.cluster_id, access=self._access.mode)
+        hello.access_refusal = self._access.refusal
+        return hello
 
     def _contact(self) -> Contact:
         return replace(self._leadership.contact(self._driver.state.applied_index), caught_up=self._was_fresh)

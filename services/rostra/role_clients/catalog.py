@@ -9,6 +9,7 @@ from typing import Final, Generic, TypeVar
 from grpc import aio
 from msgspec import Struct
 
+from rostra.access.operations import GossipOperation
 from rostra.model.autopilot import AutopilotChange, AutopilotState
 from rostra.model.catalog import (
     Check,
@@ -142,6 +143,15 @@ class CatalogClient:
         """Transfers leadership to that node, or to the voter with the most entries. Returns the name of the new leader's node."""
         request = catalog_pb2.HandOverLeadershipRequest(header=self._header(b"", timeout_s), node_id=node_id)
         return str((await answer_of(self._stub.HandOverLeadership(request, timeout=timeout_s))).leader)
+
+    async def authorize(
+        self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S
+    ) -> None:
+        """Raises ``PermissionDenied`` if the token of the present task may not do the operation. ``member`` is the one that it is about."""
+        request = catalog_pb2.AuthorizeOperationRequest(
+            header=self._header(request_id, timeout_s), operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member
+        )
+        await answer_of(self._stub.AuthorizeOperation(request, timeout=timeout_s))
 
     async def fire_event(self, event: Event, timeout_s: float = TIMEOUT_S) -> int:
         """Sends a user event to every agent of the datacenter. Returns its Lamport time."""

@@ -14,6 +14,7 @@ from google.protobuf.message import DecodeError
 from grpc import aio
 from msgspec import Struct
 
+from rostra.access.modes import AccessMode
 from rostra.errors import BadRequest, Unavailable
 from rostra.model.catalog import Command
 from rostra.model.commands import EncodedCommand, encode_command
@@ -70,12 +71,15 @@ def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
 
 
 class CatalogStreamClient:
-    """``role`` is the role of the caller, which must close the channel. The catalog forwards streams for another ``datacenter``."""
+    """``role`` is the role of the caller, which must close the channel, and ``access`` its mode. The catalog forwards streams for
+    another ``datacenter``."""
 
-    def __init__(self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "") -> None:
+    def __init__(
+        self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "", access: AccessMode = AccessMode.UNKNOWN
+    ) -> None:
         self._stub = CatalogStreamServiceStub(channel)
         self.is_near = isinstance(channel, InProcessChannel)
-        self._hello = make_hello(identity, role, datacenter=datacenter)
+        self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
 
     def watch(self, place: Place | None = None) -> WatchStream:
         """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare."""
@@ -93,8 +97,14 @@ class CatalogStreamClient:
 
 
 class _CatalogStream(BidiStream[Request, Response]):
+    """``access`` is the mode of the catalog. ``refusal`` is why it refuses all requests; empty if it serves."""
+
+    access = AccessMode.UNKNOWN
+    refusal = ""
+
     def _accept(self, message: Any) -> None:
         super()._accept(message)
+        self.access, self.refusal = AccessMode(message.hello.access), message.hello.access_refusal
         if not self.cluster_id:
             raise Unavailable(f"{self.peer} does not know its cluster yet")
 

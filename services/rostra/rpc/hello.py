@@ -1,9 +1,10 @@
-"""The Hello with which each side begins a stream: protocol range, cluster, node, role."""
+"""The Hello with which each side begins a stream: protocol range, cluster, node, role, access control."""
 
 from __future__ import annotations
 
 from typing import Final
 
+from rostra.access.modes import AccessMode
 from rostra.errors import Conflict
 from rostra.model.identity import Identity
 from rostra.v1 import common_pb2
@@ -12,11 +13,19 @@ PROTOCOL_MIN: Final = 1
 PROTOCOL_MAX: Final = 1
 
 
-def make_hello(identity: Identity, role: str, cluster_id: str = "", datacenter: str = "") -> common_pb2.Hello:
+def make_hello(
+    identity: Identity, role: str, cluster_id: str = "", datacenter: str = "", *, access: AccessMode = AccessMode.UNKNOWN
+) -> common_pb2.Hello:
     """The first message of a stream. ``cluster_id`` is empty if the sender does not know it. ``datacenter`` is the target of the stream."""
     node = common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter)
     return common_pb2.Hello(
-        protocol_min=PROTOCOL_MIN, protocol_max=PROTOCOL_MAX, cluster_id=cluster_id, node=node, role=role, datacenter=datacenter
+        protocol_min=PROTOCOL_MIN,
+        protocol_max=PROTOCOL_MAX,
+        cluster_id=cluster_id,
+        node=node,
+        role=role,
+        datacenter=datacenter,
+        access=common_pb2.AccessMode.ValueType(access.value),
     )
 
 

@@ -33,7 +33,7 @@ _NAMES: Final[Mapping[Operation, Mapping[str, str]]] = {
         "SessionService": "CreateSession DestroySession Elect",
     },
     Operation.OPERATOR: {
-        "CatalogService": "GetAutopilot SetAutopilot GetServers RemoveServer HandOverLeadership",
+        "CatalogService": "GetAutopilot SetAutopilot GetServers RemoveServer HandOverLeadership AuthorizeOperation",
         "SnapshotService": "SaveSnapshot RestoreSnapshot",
     },
 }

@@ -13,6 +13,7 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``topic_resolver``    finds the view for a name
 ``waiting_readers``   blocking reads, which wait for a view to change
 ``callers``           what each token may see and do in this process; ``limited_reader`` reads the views with its rights
+``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
 ``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
 

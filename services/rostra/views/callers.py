@@ -16,7 +16,7 @@ from rostra.access.grants import Grants
 from rostra.access.levels import Level, Resource
 from rostra.access.permissions import Permissions, Policy
 from rostra.access.rules import Rule
-from rostra.errors import BadRequest, PermissionDenied, Timeout, Unavailable
+from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable
 from rostra.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, TokenGrants, digest
 from rostra.model.consistency import Consistency
 from rostra.model.topics import Topic, TopicKind, token_topic
@@ -81,7 +81,18 @@ class Rights:
 
 
 EVERYBODY: Final = Rights(unrestricted(), {})
-"""The rights of every request while access control is off."""
+"""The rights of requests without a token while access control is off."""
+
+
+class UncheckedRights(Rights):
+    """The rights of a token while access control is off, as far as this process knows. The catalog may know better, so the token shares no
+    answer with another one."""
+
+    __slots__ = ()
+
+    def __init__(self, secret: str) -> None:
+        super().__init__(unrestricted(), {})
+        self.scope = ("unchecked", digest(secret).hex())
 
 
 class RecoveryRights(Rights):
@@ -113,8 +124,8 @@ class Views(Protocol):
 
 
 class Callers:
-    """The tokens that are used in this process. Without ``down_policy``, access control is off, and everybody may do everything.
-    ``report`` gets the lines of report mode."""
+    """The tokens that are used in this process. Without ``down_policy``, access control is off until ``switch``: everybody may do
+    everything here, and only the catalog decides. ``report`` gets the lines of report mode."""
 
     def __init__(
         self,
@@ -125,6 +136,10 @@ class Callers:
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self.is_on = down_policy is not None
+        self.refusal = ""
+        """Why every token of the catalog is refused; empty if they are not."""
+        self.on_switch: Callable[[], None] = lambda: None
+        """Called when ``is_on`` has changed. ``EVERYBODY`` never ends, so answers that were prepared for it must be dropped then."""
         self._views = views
         self._down_policy = down_policy
         self._report = report
@@ -138,6 +153,14 @@ class Callers:
         """A secret for each visible set."""
         self._recovery: dict[str, Rights] = {}
         """The rights of the recovery token, if there is one."""
+
+    def switch(self, *, is_on: bool, refusal: str = "") -> None:
+        """Turns access control on or off, and ends all rights if that is a change. With ``refusal``, no token can be looked up."""
+        self.refusal = refusal
+        if is_on != self.is_on:
+            self.is_on = is_on
+            self.forget_all()
+            self.on_switch()
 
     def set_recovery(self, secret: str, node: str) -> None:
         """Makes ``secret`` the recovery token for the agent of ``node``; empty: there is none. It works without a server. If another token
@@ -156,15 +179,25 @@ class Callers:
     def rights_now(self, secret: str) -> Rights | None:
         """The rights of a token, if they are known. None: await ``rights``."""
         if not self.is_on:
-            return EVERYBODY
+            return self._unchecked(secret) if secret else EVERYBODY
         if secret in self._recovery:
             return self._recovery[secret]
         known = self._known.get(secret)
         return None if known is None else known[0]
 
+    def _unchecked(self, secret: str) -> Rights:
+        if secret not in self._known:
+            self._make_room()
+            self._known[secret] = (UncheckedRights(secret), lambda: None)
+        return self._known[secret][0]
+
+    def _make_room(self) -> None:
+        if len(self._known) >= MAX_TOKENS:
+            self._forget(next(iter(self._known)))
+
     def lost(self) -> None:
         """Called when this process has lost its server."""
-        if self._down_policy is DownPolicy.DENY:
+        if self.is_on and self._down_policy is DownPolicy.DENY:
             self.forget_all()
 
     def forget_all(self) -> None:
@@ -185,11 +218,17 @@ class Callers:
             except BadRequest:  # a server that does not know topics of tokens
                 raise PermissionDenied(TOO_OLD) from None
             except (Unavailable, Timeout):
+                if not self.is_on:
+                    continue
+                if self.refusal:
+                    raise NotServed(self.refusal) from None
                 if self._views.upstream:
                     raise
                 if self._down_policy is DownPolicy.ALLOW:
                     return EVERYBODY
                 raise PermissionDenied(UNREACHABLE) from None
+            if not self.is_on:  # the catalog has said so meanwhile
+                continue
             if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():
                 self._forget(secret)
                 self._forget_topic(topic)
@@ -236,8 +275,7 @@ class Callers:
         visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
         rights = Rights(caller, visible)
         self._forget(secret)
-        if len(self._known) >= MAX_TOKENS:
-            self._forget(next(iter(self._known)))
+        self._make_room()
         self._known[secret] = (rights, self._watch(secret, topic, grants.token.expiration_time_ns))
         self._holders.update(dict.fromkeys(visible.items(), secret))
 

@@ -30,6 +30,7 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from rostra.access.modes import AccessMode
 from rostra.errors import NoLeader, NotReady, RostraError
 from rostra.model.catalog import Command
 from rostra.model.consistency import Consistency, Contact
@@ -40,6 +41,7 @@ from rostra.rpc.caller import CLIENT, TOKEN
 from rostra.rpc.hold_time import HOLD_S
 from rostra.rpc.until_first_ends import run_until_first_ends
 from rostra.telemetry.refusals import Refusals
+from rostra.views.agreement import Agreement
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Callers, DownPolicy
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
@@ -68,7 +70,8 @@ a barrier."""
 class Hub:
     """Implements ``BarrierReader`` and ``Writer``. ``role`` is its name in the Hello to catalogs. If ``datacenter`` is another one, they
     forward the streams there. ``near`` takes the writes if the catalog is in this process. ``callers`` knows who may see which topics.
-    Without ``down_policy``, access control is off."""
+    Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
+    ``expects_tokens``: access control counts as on until a catalog says otherwise."""
 
     def __init__(
         self,
@@ -80,11 +83,15 @@ class Hub:
         hold_s: float = HOLD_S,
         limits: HubLimits = DEFAULT_LIMITS,
         down_policy: DownPolicy | None = None,
+        report_only: bool = False,
+        expects_tokens: bool = False,
         near: CatalogWriter | None = None,
         rng: random.Random | None = None,
     ) -> None:
+        access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
+
         def connect(upstream: Upstream) -> CatalogStreamClient:
-            return CatalogStreamClient(upstream.channel, identity, role, datacenter)
+            return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
 
         self._hold_s = hold_s
         self._limits = limits
@@ -98,6 +105,9 @@ class Hub:
         self._subscriptions.token_of = self.callers.token_of
         self._watch_driver.on_loss = self.callers.lost
         self._watch_driver.on_other_log = self.callers.forget_all
+        self.callers.switch(is_on=access.has_tokens or expects_tokens)
+        agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
+        self._watch_driver.on_hello, self._write_driver.on_hello = agreement.follow, agreement.check
         self._waiting_readers = WaitingReaders(self._find_views)
         self._watch_told = False
         """``AppliedWrite.watch_told`` of the last write."""
@@ -110,6 +120,10 @@ class Hub:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
             self._waiting_readers.refuse(NotReady("the views have stopped"))
+
+    def _drop_views(self) -> None:
+        self._subscriptions.forget()
+        self.callers.forget_all()
 
     @property
     def ready(self) -> bool:
@@ -200,10 +214,10 @@ class Hub:
         await self.caught_up(index, timeout_s=CATCH_UP_S)
 
     def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        return () if self._near is None else self._near.write_at_once(commands)
+        return () if self._near is None or self.callers.refusal else self._near.write_at_once(commands)
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
-        if self._near is not None:
+        if self._near is not None and not self.callers.refusal:
             return self._near.write_soon(command, tell)
 
         def told(ticket: asyncio.Future[AppliedWrite]) -> None:
@@ -230,7 +244,7 @@ class Hub:
     async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> AppliedWrite:
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_s
-        if self._near is not None:
+        if self._near is not None and not self.callers.refusal:
             try:
                 return AppliedWrite(await self._near.write(command, request_id=request_id, timeout_s=timeout_s))
             except NoLeader:

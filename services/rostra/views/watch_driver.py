@@ -76,6 +76,8 @@ class WatchDriver:
         """Called when the stream ends."""
         self.on_other_log: Callable[[], None] = lambda: None
         """Called when the views were dropped, because they are not of the log that the servers have."""
+        self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
+        """Called before a stream is used. Raises if it must not be."""
         self._causes = Causes()
         self._loading: Topic | None = None
         """The last topic that came in several parts since a barrier was reached."""
@@ -195,6 +197,7 @@ class WatchDriver:
     async def _try(self, upstream: Upstream) -> None:
         try:
             async with self._connect(upstream).watch(self.subscriptions.history.place) as stream:
+                self.on_hello(upstream.address, stream)
                 self._open(stream, upstream)
                 await run_until_first_ends(
                     views_watch_receiver=self._receive(stream),

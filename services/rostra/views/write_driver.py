@@ -66,6 +66,8 @@ class WriteDriver:
         self._to_send = asyncio.Event()
         self._watch_id = 0
         self._stopped = False
+        self.on_hello: Callable[[WriteStream], None] = lambda stream: None
+        """Called before a stream is used. Raises if it must not be."""
 
     async def write(self, prepared: EncodedCommand, timeout_s: float) -> AppliedWrite:
         """Sends a write, and returns when it was applied."""
@@ -138,6 +140,7 @@ class WriteDriver:
         try:
             self._watch_id = self._watch_driver.watch_id if self._watch_driver.upstream == upstream.address else 0
             async with self._connect(upstream).write(self._watch_id) as stream:
+                self.on_hello(stream)
                 await run_until_first_ends(
                     views_write_receiver=self._receive(stream),
                     views_write_sender=self._send(stream),

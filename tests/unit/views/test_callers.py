@@ -85,6 +85,23 @@ async def test_a_server_without_access_control_grants_nothing() -> None:
         await Callers(catalog, "dc1", DownPolicy.ALLOW).rights("web")
 
 
+async def test_without_access_control_tokens_share_nothing_and_their_rights_end_when_it_begins() -> None:
+    callers = Callers(Catalog(TOKENS), "dc1")
+    web, other = await callers.rights("web"), await callers.rights("other")
+    assert len({web.scope, other.scope, EVERYBODY.scope}) == 3
+    callers.switch(is_on=True)
+    assert not web.is_current
+    assert not (await callers.rights("web")).caller.allows(Resource.KEYRING, Level.READ)
+    with pytest.raises(PermissionDenied, match="ACL not found"):
+        await callers.rights("other")
+
+
+async def test_without_access_control_the_number_of_remembered_tokens_is_bounded() -> None:
+    callers = Callers(Catalog({}), "dc1")
+    found = [await callers.rights(f"secret {number}") for number in range(MAX_TOKENS + 1)]
+    assert [rights.is_current for rights in found] == [False] + [True] * MAX_TOKENS
+
+
 async def test_a_token_ends_when_it_expires() -> None:
     now = [DAY_NS]
     catalog = Catalog({"short": grants("1", expiration_ns=DAY_NS + 10_000_000)})
@@ -136,5 +153,6 @@ async def test_a_read_begins_again_when_the_rights_change() -> None:
 
 async def test_without_access_control_everybody_sees_everything() -> None:
     callers = Callers(Catalog({}), "dc1")
-    assert callers.rights_now("anything") is EVERYBODY
+    assert callers.rights_now("") is EVERYBODY
+    assert (await callers.rights("anything")).caller is EVERYBODY.caller
     assert EVERYBODY.see((NODES,)) == (NODES,)
