@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Final
 
 from msgspec import Struct
@@ -36,6 +36,7 @@ class Server(Struct):
     member: RaftMember
     mode: AccessMode | None = None
     was_asked: bool = False
+    is_up: bool = False
 
 
 class Surroundings(Struct, frozen=True, kw_only=True):
@@ -63,10 +64,10 @@ class ServerAgreement:
         self._asked_all = asyncio.Event()
         self._wake = asyncio.Event()
         self._has_list = False
-        self._is_list_with_records = False
-        """Whether ``_servers`` was read after the state got records of access control. A server that joins knows no others before."""
+        self._is_alone = False
+        """Whether no other server votes. A server that is still joining cannot know that."""
         self._is_cleared = False
-        """Whether the other servers have confirmed that these records are no longer in use."""
+        """Whether the other servers have confirmed that access control is off, so that its records are no longer in use."""
         self._refusal = ""
 
     async def wait_until_asked(self, timeout_s: float) -> None:
@@ -81,7 +82,7 @@ class ServerAgreement:
         """Closes or opens the catalog. Call it when records of access control have changed, before anything is sent."""
         if self._has_list and all(server.was_asked for server in self._servers.values()):
             self._asked_all.set()
-            self._is_cleared |= self._is_list_with_records and _have_answered(self._servers.values())
+            self._is_cleared |= self._is_alone or any(server.mode is not None for server in self._servers.values())
         refusal = self._find_refusal()
         if refusal != self._refusal:
             self._refusal = refusal
@@ -92,16 +93,16 @@ class ServerAgreement:
         own = f"catalog of node {self._identity.name}"
         if self._around.node_enforces():
             return disagreement(own, f"gossip of node {self._identity.name}")
-        if enforcing := self._enforcing():
-            return disagreement(own, f"catalog of node {enforcing[0].node_name or enforcing[0].address}")
+        for server in self._enforcing():
+            return disagreement(own, f"catalog of node {server.member.node_name or server.member.address}")
         return self._undecided if self._around.has_records() and not self._is_cleared else ""
 
     @property
     def _undecided(self) -> str:
         return f"the catalog of node {self._identity.name} lacks the acl block, and no other server has said yet that access control is off"
 
-    def _enforcing(self) -> list[RaftMember]:
-        return [server.member for server in self._servers.values() if server.mode is AccessMode.ON]
+    def _enforcing(self) -> list[Server]:
+        return [server for server in self._servers.values() if server.mode is AccessMode.ON]
 
     async def run(self) -> None:
         """Runs until cancelled."""
@@ -111,9 +112,9 @@ class ServerAgreement:
             while True:
                 self._wake.clear()
                 with contextlib.suppress(RostraError):  # the driver also depends on consensus, and logs the reason
-                    has_records = self._around.has_records()
+                    has_joined = self._around.is_leader() or self._around.has_records()
                     configuration = await self._consensus.get_configuration(timeout_s=INTERVAL_S)
-                    self._take(configuration, has_records=has_records)
+                    self._take(configuration, has_joined=has_joined)
                     await self._hand_over(configuration)
                 for address in following.keys() - self._servers.keys():
                     following.pop(address).cancel()
@@ -130,16 +131,17 @@ class ServerAgreement:
                     async with asyncio.timeout(INTERVAL_S if self._has_list else RETRY_S):
                         await self._wake.wait()
 
-    def _take(self, configuration: Configuration, *, has_records: bool) -> None:
+    def _take(self, configuration: Configuration, *, has_joined: bool) -> None:
         others = {each.address: each for each in configuration.members if self._observer or each.node_id != self._identity.id}
         self._servers = {address: self._servers.get(address) or Server(member) for address, member in others.items()}
         for address, member in others.items():
             self._servers[address].member = member
-        self._has_list, self._is_list_with_records = True, has_records and bool(configuration.members)
+        self._has_list = True
+        self._is_alone = has_joined and bool(configuration.members) and not any(each.voter for each in others.values())
 
     async def _hand_over(self, configuration: Configuration) -> None:
         """A leader that refuses everything would let all sessions expire, because it refuses their renewals too."""
-        successor = next((each for each in self._enforcing() if each.voter), None)
+        successor = next((each.member for each in self._enforcing() if each.member.voter and each.is_up), None)
         if successor is not None and not self._observer and self._around.is_leader():
             log.warning("this catalog lacks the acl block: handing over leadership")
             await self._consensus.transfer_leadership("" if configuration.engine else successor.node_id)  # etcd chooses by itself
@@ -159,16 +161,11 @@ class ServerAgreement:
         """Takes the mode of the server, and returns when the stream to it ends."""
         with contextlib.suppress(RostraError):
             async with client.write() as stream:
-                server.mode = stream.access
+                server.mode, server.is_up = stream.access, True
                 self._asked(server)
                 await stream.receive()
+        server.is_up = False
 
     def _asked(self, server: Server) -> None:
         server.was_asked = True
         self.decide()
-
-
-def _have_answered(servers: Iterable[Server]) -> bool:
-    """Whether one of the servers has answered, or none of them votes. Otherwise this server has no majority anyway."""
-    known = [(server.mode is not None, server.member.voter) for server in servers]
-    return any(has_answered for has_answered, _ in known) or not any(votes for _, votes in known)

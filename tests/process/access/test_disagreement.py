@@ -253,6 +253,21 @@ def test_it_is_switched_on_and_off_one_agent_at_a_time_without_an_outage(tmp_pat
                 assert_guarded(fleet.client)
 
 
+def test_the_token_reaches_another_datacenter_from_one_without_access_control(tmp_path: Path) -> None:
+    here = Fleet(tmp_path / "dc1", AGENTS, block=166, servers=1)
+    there = Fleet(tmp_path / "dc2", AGENTS, block=167, servers=1, datacenter="dc2", flags=[ON], token=ROOT)
+    with here.running(), there.running():
+        (node,), (remote,) = here.servers, there.servers
+        node.cli("join", "-wan", f"{remote.address}:{remote.ports.serf_wan}")
+        eventually(lambda: node.api.get("/v1/catalog/datacenters").json() == ["dc1", "dc2"], 30, "the datacenters are joined")
+        path = "/v1/catalog/nodes?dc=dc2"
+        assert [len(ask(node, secret, path).json()) for secret in (ROOT, "", ROOT, "")] == [1, 0, 1, 0]
+        assert [put(node, secret, "a?dc=dc2").status_code for secret in (ROOT, "")] == [200, REFUSED]
+        for path in ("/v1/kv/a?dc=dc2", f"{RAFT}?dc=dc2"):
+            assert [status(node, secret, path) for secret in (ROOT, "", UNKNOWN)] == [200, REFUSED, REFUSED], path
+        assert [put(node, secret).status_code for secret in (ROOT, "", UNKNOWN)] == [200] * 3
+
+
 def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path) -> None:
     try:
         released = program_of(last_version(), tmp_path / "released")

@@ -111,6 +111,15 @@ async def test_with_records_of_access_control_it_serves_only_after_another_serve
     await until(lambda: cluster.refusal == "")
 
 
+async def test_a_restore_of_such_records_does_not_interrupt_servers_that_agree(cluster: Cluster) -> None:
+    cluster.peers["b"].restart(AccessMode.OFF)
+    await cluster.ask_again("c")
+    await cluster.ask_again("c")
+    cluster.has_records = True
+    cluster.agreement.decide()
+    assert cluster.refusal == ""
+
+
 async def test_a_single_server_decides_alone(cluster: Cluster) -> None:
     cluster.names, cluster.has_records = "a", True
     cluster.agreement.decide()
