@@ -729,16 +729,21 @@ Global___Leadership: _TypeAlias = Leadership  # noqa: Y015
 
 @_typing.final
 class ConsensusServiceGetStatusRequest(_message.Message):
-    """ConsensusServiceGetStatusRequest has no parameters."""
+    """ConsensusServiceGetStatusRequest asks for the status."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    TICKET_FOR_FIELD_NUMBER: _builtins.int
+    ticket_for: _builtins.str
+    """Node ID of a server that wants to recognise the calls of the asked one; else empty."""
     def __init__(
         self,
+        *,
+        ticket_for: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ticket_for", b"ticket_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -776,12 +781,17 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     LEADERSHIP_FIELD_NUMBER: _builtins.int
     STATS_FIELD_NUMBER: _builtins.int
     COMMAND_LEVEL_FIELD_NUMBER: _builtins.int
+    TICKET_DIGEST_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Cluster ID; empty before bootstrap."""
     state: _builtins.str
     """"leader", "follower", "candidate", "learner", or "unconfigured"."""
     command_level: _builtins.int
     """Highest level of commands that this server understands; 0 means 1."""
+    ticket_digest: _builtins.bytes
+    """SHA-256 of the metadata "x-rostra-ticket" that this server sends with its calls to the node ticket_for. Empty: a server before version
+    0.3, which sends none.
+    """
     @_builtins.property
     def id(self) -> _raft_pb2.PeerId:
         """This server's Raft identity."""
@@ -803,10 +813,11 @@ class ConsensusServiceGetStatusResponse(_message.Message):
         leadership: Global___Leadership | None = ...,
         stats: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         command_level: _builtins.int = ...,
+        ticket_digest: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "leadership", b"leadership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "id", b"id", "leadership", b"leadership", "state", b"state", "stats", b"stats"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "id", b"id", "leadership", b"leadership", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

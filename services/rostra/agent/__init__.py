@@ -21,6 +21,7 @@
 ``parts``          views, server search and metrics port, with the interface of a role
 ``tokens``         the tokens that the agent acts for
 ``doors``          the doors of the process, and which services each of them offers; with ``public_door``, the gRPC port for clients
+``door_rights``    asks a catalog about the tokens that call gossip; ``operators_servicer`` passes it those that call consensus
 ``gossip_servicer``  GossipService for clients: shows what their token may read
 ``process``        starts all roles in order, runs them, stops them in reverse; with ``open_files``, a warning at the limit
 ``supervision``    notifies the service manager (systemd)

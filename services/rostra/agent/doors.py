@@ -1,26 +1,41 @@
-"""The doors of a process, and the services that each of them offers (docs/design/doors.md)."""
+"""The doors of a process, and how each recognises its callers (docs/design/doors.md). ``rostra.rpc.who_may_call`` says what they offer."""
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 import grpc
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.door_rights import DoorRights
+from rostra.agent.operators_servicer import OperatorsByCatalog
 from rostra.agent.parts import MetricsPart
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
-from rostra.agent.wiring import Wiring
 from rostra.config import Settings
+from rostra.config.machine import is_local, is_unspecified
 from rostra.listening import Ownership
 from rostra.model.addresses import host_port
-from rostra.rpc.doors import Door
+from rostra.rpc.doors import Door, Readiness
+from rostra.rpc.gate import Judges, Standing, guarded
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.rated_methods import with_rates
+from rostra.rpc.who_may_call import Listener, Peer
 from rostra.tls.certificates import Certificates
+from rostra.tls.connector import CertificateNames
 from rostra.tls.credentials import server_credentials
+from rostra.tls.peer_names import PeerNames
+from rostra.v1 import consensus_pb2_grpc
 
+if TYPE_CHECKING:
+    from rostra.consensus.etcd.role import EtcdRole
+    from rostra.consensus.role import ConsensusRole
+
+log = logging.getLogger("rostra.agent")
+
+ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
 SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
     "gossip": ("GossipService",),
     "consensus": ("ConsensusService",),
@@ -40,17 +55,6 @@ SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
     "dns": ("DnsService",),
     "servers": ("RegistrationService",),  # on a client agent, which forwards it to them
 }
-PUBLIC_SERVICES: Final = (*SERVICES_OF["catalog"], *SERVICES_OF["local"], "DnsService")
-BETWEEN_AGENTS: Final = (
-    "/rostra.v1.RaftService/*",
-    *(f"/rostra.v1.{service}/*" for service in SERVICES_OF["catalog"]),
-    "/rostra.v1.ConsensusService/Propose",
-    "/rostra.v1.ConsensusService/GetStatus",
-    "/rostra.v1.ConsensusService/GetConfiguration",
-    "/rostra.v1.ConsensusService/ChangeMember",
-    "/rostra.v1.ConsensusService/TransferLeadership",
-)
-"""Port 8300: Raft, requests that followers and client agents forward, and the catalog for client agents."""
 
 
 def build_doors(assembly: Assembly) -> list[ProcessDoor]:
@@ -62,16 +66,18 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
         from rostra.agent.public_door import public_door
 
         doors.append(public_door(assembly, here))
-    if wiring.is_here("consensus") and settings.ports.server > 0:
-        served = with_rates(_between_agents(wiring), assembly.rates, for_clients=False)
-        address = host_port(settings.addresses.bind, settings.ports.server)
-        doors.append(Door("server port", [address], served, here, credentials(wiring.certificates.internal_rpc)))
-    role_doors = [assembly.folder.socket(role) for role in settings.roles.run] if assembly.folder is not None else []
-    if settings.roles.grpc_addr:
-        role_doors.append(settings.roles.grpc_addr)
-    if role_doors:
-        served = with_rates(wiring.handlers, assembly.rates, for_clients=False)
-        doors.append(Door("role door", role_doors, served, here, credentials(wiring.certificates.internal_rpc)))
+    has_server_port = wiring.is_here("consensus") and settings.ports.server > 0
+    if has_server_port or settings.roles.grpc_addr:
+        rights = DoorRights(assembly)
+        names = PeerNames(wiring.certificates, CertificateNames.of(assembly.identity.datacenter, settings.dns.domain))
+        doors.append(rights)
+        if has_server_port:
+            doors.append(_server_port(assembly, here, names, rights))
+        if settings.roles.grpc_addr:
+            doors.append(_role_door_on_tcp(assembly, here, names, rights))
+    if assembly.folder is not None:
+        sockets = [assembly.folder.socket(role) for role in settings.roles.run]
+        doors.append(Door("role door", sockets, with_rates(wiring.handlers, assembly.rates, for_clients=False), here))
     if settings.telemetry.metrics_addr:
         doors.append(MetricsPart(settings.telemetry.metrics_addr, assembly.parts))
     return doors
@@ -94,13 +100,56 @@ def _asking(part: Role) -> Callable[[], bool]:
     return lambda: part.ready
 
 
-def _between_agents(wiring: Wiring) -> Handlers:
-    """Returns the services of port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on
-    every server."""
-    handlers = Handlers()
+def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+    """Port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on every server."""
+    settings, wiring = assembly.settings, assembly.wiring
+    tickets = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus")).ticket_check
+    handlers, for_tokens = Handlers(), Handlers()
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
         from rostra.rpc.forward import forward
 
         handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog")))
     handlers.merge(wiring.handlers)
-    return handlers.only(BETWEEN_AGENTS)
+    operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
+    for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
+
+    async def standing(peer: Peer, context: Any) -> Standing:
+        if names.can_tell:
+            return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
+        if rights.is_on:
+            return await tickets.standing(context)
+        return Standing.FOR_NOW if rights.may_change else Standing.YES
+
+    if settings.acl.enabled and not names.can_tell:
+        log.warning(
+            "access control does not stop a program that joins gossip as a server, or that can read or redirect the traffic between "
+            "servers: it gets all tokens, and can write to the log",
+            extra={"advice": ADVICE},
+        )
+    address = host_port(settings.addresses.bind, settings.ports.server)
+    return _door(
+        assembly, Listener.SERVER_PORT, address, guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens)), here
+    )
+
+
+def _role_door_on_tcp(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+    """``-grpc-addr``. The roles that call it have no tickets, so only certificates can tell them from strangers."""
+    address = assembly.settings.roles.grpc_addr
+
+    async def standing(peer: Peer, context: Any) -> Standing:
+        return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
+
+    host = address.rpartition(":")[0].strip("[]")
+    has_unjudged = assembly.wiring.is_here("consensus") or assembly.wiring.is_here("gossip")
+    if assembly.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
+        log.warning(
+            "access control does not protect consensus and gossip at the role door: whoever can connect to it needs no token for them",
+            extra={"address": address, "advice": ADVICE},
+        )
+    handlers = guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
+    return _door(assembly, Listener.ROLE_DOOR, address, handlers, here)
+
+
+def _door(assembly: Assembly, listener: Listener, address: str, handlers: Handlers, here: Readiness) -> Door:
+    served = with_rates(handlers, assembly.rates, for_clients=False)
+    return Door(listener.value, [address], served, here, credentials(assembly.wiring.certificates.internal_rpc))

@@ -8,7 +8,7 @@ The role door offers the service without this, because the roles of the node the
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
 from grpc import aio
 
@@ -21,9 +21,6 @@ from rostra.views.callers import Callers, present_caller
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")
-
-PUBLIC_GOSSIP_METHODS: Final = ("GetStatus", "ListMembers", "WatchMembers", "WatchUserEvents", "ListCoordinates")
-"""Only the role door offers the other methods of GossipService."""
 
 
 class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):

@@ -54,6 +54,7 @@ The other servers:
 
 ``transport``         interface through which the driver reaches them
 ``peers``             their addresses and connections
+``tickets``           prove to another server that a call comes from a server
 ``link``              sends Raft messages to one peer
 ``forwarding``        forwards proposals to the leader
 ``snapshot_stream``   sends a snapshot to a peer

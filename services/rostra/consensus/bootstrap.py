@@ -16,7 +16,7 @@ import asyncio
 import logging
 import random
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -143,13 +143,15 @@ class Bootstrapper:
         stores = {node_id: PeerId(node_id, status.id.store_id) for node_id, status in statuses.items()} | {own.node_id: own}
         members = [Member(stores[node_id], Suffrage.VOTER, *found[node_id]) for node_id in sorted(found)]
         levels = {stores[node_id]: status.command_level for node_id, status in statuses.items()} | {own: self._consensus.command_level}
-        await self._propose(Configuration(str(uuid.uuid4()), tuple(members)), [found[node_id][1] for node_id in statuses], levels)
+        others = {found[node_id][1]: node_id for node_id in statuses}
+        await self._propose(Configuration(str(uuid.uuid4()), tuple(members)), others, levels)
 
-    async def _propose(self, configuration: Configuration, others: Sequence[str], levels: Mapping[PeerId, int]) -> None:
-        """Asks the other servers before this one promises, so that this server can still accept a configuration promised earlier."""
+    async def _propose(self, configuration: Configuration, others: Mapping[str, str], levels: Mapping[PeerId, int]) -> None:
+        """Asks the other servers before this one promises, so that this server can still accept a configuration promised earlier.
+        ``others`` has their node IDs by address."""
         configuration = self._promises.promised or await self._promised_before(others) or configuration
-        for address in others:
-            answer = await self._ask(address, configuration)
+        for address, node_id in others.items():
+            answer = await self._ask(address, node_id, configuration)
             if not answer.promised:
                 raise Conflict(f"{address}: {answer.reason}")
         _, reason = self._promises.promise(configuration, self._expect)
@@ -158,15 +160,15 @@ class Bootstrapper:
         common_level = min(levels.get(peer, 0) for peer in configuration.by_id)
         self._promises.commit(configuration, common_level)
         log.info("cluster bootstrapped", extra={"cluster": configuration.cluster_id, "servers": len(configuration.members)})
-        for address in others:
-            await self._commit(address, configuration, common_level)
+        for address, node_id in others.items():
+            await self._commit(address, node_id, configuration, common_level)
 
-    async def _promised_before(self, others: Sequence[str]) -> Configuration | None:
+    async def _promised_before(self, others: Mapping[str, str]) -> Configuration | None:
         """The configuration that any of the others has promised. This is asked before any server is asked for a new promise. Otherwise one
         server might promise the new configuration while another one is bound to the earlier one."""
         found: Configuration | None = None
-        for address in others:
-            answer = await self._ask(address, None)
+        for address, node_id in others.items():
+            answer = await self._ask(address, node_id, None)
             if answer.reason:
                 raise Conflict(f"{address}: {answer.reason}")
             if not answer.HasField("earlier"):
@@ -180,25 +182,25 @@ class Bootstrapper:
             found = earlier
         return found
 
-    async def _ask(self, address: str, configuration: Configuration | None) -> raft_pb2.PromiseBootstrapResponse:
+    async def _ask(self, address: str, node_id: str, configuration: Configuration | None) -> raft_pb2.PromiseBootstrapResponse:
         """Asks a server for its promise. Without a configuration: asks for the configuration that it has promised."""
         request = raft_pb2.PromiseBootstrapRequest(
             hello=self._peers.hello(),
             configuration=None if configuration is None else configuration_to_proto(configuration),
             expect=self._expect,
         )
-        async with self._peers.connector.connect(address) as channel:
+        async with self._peers.with_ticket(self._peers.connector.connect(address), node_id) as channel:
             try:
                 return readable(await RaftServiceStub(channel).PromiseBootstrap(request, timeout=CALL_TIMEOUT_S))
             except aio.AioRpcError as error:
                 raise error_from_rpc(error) from None
 
-    async def _commit(self, address: str, configuration: Configuration, common_level: int) -> None:
+    async def _commit(self, address: str, node_id: str, configuration: Configuration, common_level: int) -> None:
         """Tells a server to write the configuration. If this fails, the server learns the cluster from the leader's first message."""
         request = raft_pb2.CommitBootstrapRequest(
             hello=self._peers.hello(), configuration=configuration_to_proto(configuration), common_level=common_level
         )
-        async with self._peers.connector.connect(address) as channel:
+        async with self._peers.with_ticket(self._peers.connector.connect(address), node_id) as channel:
             try:
                 await RaftServiceStub(channel).CommitBootstrap(request, timeout=CALL_TIMEOUT_S)
             except aio.AioRpcError as error:

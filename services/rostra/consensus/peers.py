@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from grpc import aio
@@ -22,9 +22,10 @@ from rostra.consensus.model import PeerId, SnapshotMeta
 from rostra.consensus.proposals import Outcome
 from rostra.consensus.snapshot_stream import SnapshotStream
 from rostra.consensus.snapshots import SnapshotStore
+from rostra.consensus.tickets import TICKET_KEY, TicketCheck, Tickets
 from rostra.errors import NotLeader, Unavailable
 from rostra.model.identity import Identity
-from rostra.rpc.channels import Connector
+from rostra.rpc.channels import Connector, MetadataChannel
 from rostra.rpc.hello import make_hello
 from rostra.rpc.hold_time import HOLD_S
 from rostra.rpc.status import error_from_rpc, readable
@@ -60,6 +61,10 @@ class AddressBook:
         """Whether the latest configuration has this peer."""
         return peer in self._configuration().by_id
 
+    def members(self) -> Iterable[PeerId]:
+        """The peers of the latest configuration."""
+        return self._configuration().by_id
+
     def find(self, peer: PeerId) -> str:
         """HOST:PORT, or empty if no address is known. If gossip shows several addresses, every server uses the one from the configuration.
         If some servers used the copy and others the original, the two processes could give the same vote twice."""
@@ -81,6 +86,10 @@ class Peers:
         self.rng = rng
         self.cluster_id: Callable[[], str] = lambda: ""
         self.unreachable: Callable[[PeerId], None] = lambda _: None
+        self.by_gossip: Callable[[], Iterable[str]] = tuple
+        """The node IDs of the servers that gossip shows. A server that is new, or lags, does not have its leader in the configuration."""
+        self.tickets = Tickets()
+        self.ticket_check = TicketCheck(self._other_servers, self._ask_for_ticket)
         self._links: dict[PeerId, Link] = {}
         self._forwarders: dict[PeerId, Forwarder] = {}
         self._tasks: asyncio.TaskGroup | None = None
@@ -165,6 +174,15 @@ class Peers:
         """The status of a known server, over the connection that is kept to it."""
         return await _asked(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
 
+    def _other_servers(self) -> Iterable[PeerId]:
+        known = (*(PeerId(node_id, "") for node_id in self.by_gossip()), *self.book.members())
+        return [peer for peer in known if peer.node_id != self.identity.id]
+
+    async def _ask_for_ticket(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        """Waits for the connection: a server that has just started calls before this one has connected to it again."""
+        request = consensus_pb2.ConsensusServiceGetStatusRequest(ticket_for=self.identity.id)
+        return await _asked(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+
     async def ask_to_change(self, leader: PeerId, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
         """Forwards a membership change to the leader."""
         return await _asked(self._consensus_of(leader).ChangeMember(request, timeout=HOLD_S))
@@ -192,7 +210,11 @@ class Peers:
             return None
         if address not in self._channels:
             self._channels[address] = self.connector.connect(address)
-        return self._channels[address]
+        return self.with_ticket(self._channels[address], peer.node_id)
+
+    def with_ticket(self, channel: aio.Channel, node_id: str) -> aio.Channel:
+        """The channel to a server, with calls that prove to it that they come from a server."""
+        return MetadataChannel(channel, TICKET_KEY, self.tickets.to(node_id))
 
     def address(self, peer: PeerId) -> str:
         """The address of the peer, or empty."""

@@ -99,6 +99,8 @@ class ConsensusRole:
         self._peers.cluster_id = lambda: self.consensus.core.cluster_id
         self._peers.unreachable = self.consensus.unreachable
         self._servers = Servers(gossip, identity, book, rng)
+        self._peers.by_gossip = self._servers.node_ids
+        self.ticket_check = self._peers.ticket_check
         promises = Promises(self.consensus, settings.folder, settings.expect)
         self._bootstrapper = Bootstrapper(
             consensus=self.consensus,
@@ -109,7 +111,8 @@ class ConsensusRole:
             servers=self._servers,
             rng=rng,
         )
-        self.servicer = ConsensusServicer(self.consensus, RaftMembership(self.consensus, self._peers), identity, settings.check_command)
+        membership = RaftMembership(self.consensus, self._peers)
+        self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
 
     @property

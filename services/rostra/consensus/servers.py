@@ -46,6 +46,10 @@ class Servers:
             if member.tags.get("expect") == str(expect) and member.tags.get("id") != self._identity.id
         }
 
+    def node_ids(self) -> Sequence[str]:
+        """The node IDs of the alive servers."""
+        return [member.tags["id"] for member in self._alive.values()]
+
     def duplicate(self) -> Member | None:
         """An alive server that has this node's ID but another name."""
         own = self._identity

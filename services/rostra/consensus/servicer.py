@@ -20,6 +20,7 @@ from rostra.consensus.engine import Engine, Leadership, Membership
 from rostra.consensus.proposals import CheckCommand, Outcome, accept_any
 from rostra.consensus.read_rounds import ReadRounds, mode_of
 from rostra.consensus.storage import StorageFull
+from rostra.consensus.tickets import Tickets
 from rostra.errors import BadRequest, NotReady, RostraError, UnknownOutcome
 from rostra.model.consensus import Committed
 from rostra.model.identity import Identity
@@ -43,7 +44,15 @@ LATE_S: Final = 0.005
 class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
     """Translates requests and results. The engine makes all decisions."""
 
-    def __init__(self, engine: Engine, membership: Membership, identity: Identity, check_command: CheckCommand = accept_any) -> None:
+    def __init__(
+        self,
+        engine: Engine,
+        membership: Membership,
+        identity: Identity,
+        check_command: CheckCommand = accept_any,
+        tickets: Tickets | None = None,
+    ) -> None:
+        self._tickets = tickets or Tickets()
         self._engine = engine
         self._membership = membership
         self._identity = identity
@@ -251,6 +260,7 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
             leadership=self._leadership(self._engine.leadership),
             stats=self._engine.stats(),
             command_level=self._engine.command_level,
+            ticket_digest=self._tickets.digest_for(request.ticket_for),
         )
 
     async def GetConfiguration(

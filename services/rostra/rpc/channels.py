@@ -79,16 +79,16 @@ class TokenChannel(aio.Channel):
         self._channel = channel
 
     def unary_unary(self, *method: Any, **options: Any) -> Any:
-        return _with_token(self._channel.unary_unary(*method, **options))
+        return self._with_metadata(self._channel.unary_unary(*method, **options))
 
     def unary_stream(self, *method: Any, **options: Any) -> Any:
-        return _with_token(self._channel.unary_stream(*method, **options))
+        return self._with_metadata(self._channel.unary_stream(*method, **options))
 
     def stream_unary(self, *method: Any, **options: Any) -> Any:
-        return _with_token(self._channel.stream_unary(*method, **options))
+        return self._with_metadata(self._channel.stream_unary(*method, **options))
 
     def stream_stream(self, *method: Any, **options: Any) -> Any:
-        return _with_token(self._channel.stream_stream(*method, **options))
+        return self._with_metadata(self._channel.stream_stream(*method, **options))
 
     async def close(self, grace: float | None = None) -> None:
         await self._channel.close(grace)
@@ -107,6 +107,23 @@ class TokenChannel(aio.Channel):
 
     async def channel_ready(self) -> None:
         await self._channel.channel_ready()
+
+    def _with_metadata(self, method: Any) -> Any:
+        return _with_token(method)
+
+
+class MetadataChannel(TokenChannel):
+    """Adds one item of metadata to the calls of a connector's channel, which adds the token itself."""
+
+    def __init__(self, channel: aio.Channel, key: str, value: str) -> None:
+        super().__init__(channel)
+        self._item = (key, value)
+
+    def _with_metadata(self, method: Any) -> Any:
+        def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
+            return method(*request, metadata=(*(metadata or ()), self._item), **options)
+
+        return call
 
 
 def _with_token(method: Any) -> Any:

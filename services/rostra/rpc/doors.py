@@ -26,6 +26,7 @@ from rostra.rpc.caller import DEFAULT_TOKEN
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 from rostra.rpc.targets import only_its_family, to_grpc
+from rostra.rpc.who_may_call import Listener, offered
 
 log = logging.getLogger("rostra.rpc")
 
@@ -91,7 +92,9 @@ class Door:
         self._server = aio.server(interceptors=self._interceptors, options=options, maximum_concurrent_rpcs=10_000)
         handlers = Handlers()
         handlers.merge(self._handlers)
-        handlers.add(health_pb2_grpc.add_HealthServicer_to_server, _Health(self._readiness))
+        health = Handlers()
+        health.add(health_pb2_grpc.add_HealthServicer_to_server, _Health(self._readiness))
+        handlers.merge(health.only(offered(Listener.GRPC_PORT)))  # the same in each column
         self._server.add_generic_rpc_handlers((_Table(handlers.methods),))
         described = [service for service in handlers.services if _has_descriptor(service)]
         reflection.enable_server_reflection((*described, reflection.SERVICE_NAME), self._server)

@@ -61,10 +61,8 @@ class Handlers:
         return tuple(sorted({path.split("/")[1] for path in self.methods}))
 
     def only(self, paths: Collection[str]) -> Handlers:
-        """A table with only these methods. ``/rostra.v1.X/*`` selects all methods of a service."""
-        return Handlers(
-            {path: handler for path, handler in self.methods.items() if path in paths or path.rpartition("/")[0] + "/*" in paths}
-        )
+        """A table with only these methods."""
+        return Handlers({path: handler for path, handler in self.methods.items() if path in paths})
 
     def merge(self, other: Handlers) -> None:
         """Adds the methods of another table."""

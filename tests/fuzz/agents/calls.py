@@ -14,8 +14,8 @@ from google.protobuf import message_factory
 from google.protobuf.descriptor import FieldDescriptor, MethodDescriptor
 
 import rostra.v1
-from rostra.agent.doors import BETWEEN_AGENTS, PUBLIC_SERVICES, SERVICES_OF
-from rostra.agent.gossip_servicer import PUBLIC_GOSSIP_METHODS
+from rostra.agent.doors import SERVICES_OF
+from rostra.rpc.who_may_call import Listener, offered
 from rostra.v1 import catalog_pb2, command_pb2, common_pb2
 
 from ...unit.gossip.hostile import mutate
@@ -71,12 +71,11 @@ class Calls:
     """Makes calls to the ports of an agent, and to its role doors. Raft has a class of its own."""
 
     def __init__(self) -> None:
-        public = [method for service in PUBLIC_SERVICES for method in service_methods(service)]
-        public += [method for method in service_methods("GossipService") if method.name in PUBLIC_GOSSIP_METHODS]
+        public = [method for service in SERVICES for method in service_methods(service) if _path(method) in offered(Listener.GRPC_PORT)]
         between = [
             method for service in ("CatalogStreamService", "CatalogService", "SnapshotService") for method in service_methods(service)
         ]
-        between += [method for method in service_methods("ConsensusService") if _path(method) in BETWEEN_AGENTS]
+        between += [method for method in service_methods("ConsensusService") if _path(method) in offered(Listener.SERVER_PORT)]
         roles = [method for services in SERVICES_OF.values() for service in services for method in service_methods(service)]
         self._doors = [
             ("server", "gRPC", public),

@@ -13,7 +13,7 @@ from google.protobuf.message import Message
 from grpc import aio
 
 from rostra.agent.doors import SERVICES_OF
-from rostra.agent.gossip_servicer import PUBLIC_GOSSIP_METHODS, PublicGossip
+from rostra.agent.gossip_servicer import PublicGossip
 from rostra.dns.explainer import Readers
 from rostra.dns.role import DnsRole
 from rostra.dns.settings import DnsSettings
@@ -21,6 +21,7 @@ from rostra.model.events import Event, encode_event
 from rostra.rpc.caller import TOKEN, acting_for
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.inprocess import InProcessChannel
+from rostra.rpc.who_may_call import Listener, offered
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, dns_pb2, dns_pb2_grpc, event_pb2, event_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from rostra.views.reader import Reading
 from tests.unit.agent.small_gossip_servicer import SmallGossip
@@ -37,7 +38,7 @@ METHODS = {
     method.name: method
     for name, (module, _) in SERVICES.items()
     for method in module.DESCRIPTOR.services_by_name[name].methods
-    if name != "GossipService" or method.name in PUBLIC_GOSSIP_METHODS
+    if f"/rostra.v1.{name}/{method.name}" in offered(Listener.GRPC_PORT)
 }
 
 OPEN = {"Query": "the agent's token for DNS decides, as on the DNS port"}

@@ -78,7 +78,8 @@ class EtcdRole:
             rng=rng,
         )
         membership = EtcdMembership(self.consensus, members, self._peers)
-        self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command)
+        self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
+        self.ticket_check = self._peers.ticket_check
 
     @property
     def ready(self) -> bool:

@@ -1,0 +1,250 @@
+"""Raft, proposals and role doors take calls only from servers: by certificate where names are checked, otherwise by ticket."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any, Final
+
+import grpc
+import pytest
+
+from rostra.rpc.who_may_call import Listener, Only, offered
+from rostra.v1 import consensus_pb2, raft_pb2
+
+from ..consensus.servers import Server, Servers, started
+from ..deploy.previous import NoHistory, last_version, program_of
+from ..etcd.cluster import on_etcd
+from ..harness import etcd
+from ..harness.ports import Ports
+from ..harness.program import prepared_rostra
+from ..harness.running import Running
+from ..harness.waiting import eventually
+from ..tls.pki import Pki
+
+pytestmark = pytest.mark.process
+
+NETWORK: Final = "127.61.1"
+ROOT: Final = "secret of the management token"
+ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} }}'
+NAMES: Final = "verify_server_hostname = true"
+CONSENSUS, GOSSIP = "/rostra.v1.ConsensusService/", "/rostra.v1.GossipService/"
+REFUSED: Final = "PERMISSION_DENIED"
+OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
+Certificate = tuple[Path, Path, Path]
+"""The files of the authority, the certificate and its key."""
+
+
+def call(address: str, path: str, request: Any = None, *, token: str = "", certificate: Certificate | None = None) -> str:
+    """The name of the status after the first answer. On the wire, all kinds of methods are streams."""
+    if certificate is None:
+        channel = grpc.insecure_channel(address)
+    else:
+        authority, chain, key = (file.read_bytes() for file in certificate)
+        options = [("grpc.ssl_target_name_override", "localhost")]
+        channel = grpc.secure_channel(address, grpc.ssl_channel_credentials(authority, key, chain), options)
+    with channel:
+        data = request.SerializeToString() if request is not None else b""
+        try:
+            next(channel.unary_stream(path)(data, metadata=[("x-consul-token", token)], timeout=20))
+        except grpc.RpcError as error:
+            return str(error.code().name)
+        return "OK"
+
+
+def port_of(server: Server) -> str:
+    return f"{server.host}:{server.ports.server}"
+
+
+def open_to(address: str, listener: Listener = Listener.SERVER_PORT, **caller: Any) -> set[str]:
+    """The methods that the door judges, and that it does not refuse this caller. The requests are empty."""
+    judged = [path for path, who in offered(listener).items() if isinstance(who, Only)]
+    found = {path: call(address, path, **caller) for path in judged}
+    assert "UNAVAILABLE" not in found.values(), found
+    return {path.rpartition("/")[2] for path, status in found.items() if status not in (REFUSED, "UNIMPLEMENTED")}
+
+
+def put(server: Server, path: str, body: Any) -> Any:
+    def ask() -> Any:
+        answer = server.api.ask("PUT", path, body, headers={"X-Consul-Token": ROOT})
+        assert answer.status_code == 200, answer.text
+        return answer.json()
+
+    return eventually(ask, 30, f"{server.name} writes {path}")
+
+
+def token_with(server: Server, rules: str) -> str:
+    policy = put(server, "/v1/acl/policy", {"Name": "".join(filter(str.isalpha, rules)), "Rules": rules})
+    return str(put(server, "/v1/acl/token", {"Policies": [{"ID": policy["ID"]}]})["SecretID"])
+
+
+def assert_closed_and_working(servers: Servers, **caller: Any) -> None:
+    for server in servers.up:
+        put(server, "/v1/kv/a", server.name)
+        assert open_to(port_of(server), **caller) == set()
+
+
+def made(pki: Pki, kind: str, *flags: str) -> Certificate:
+    return (pki.ca_file, *pki.make(kind, *flags, f"-ca={pki.ca_file}", f"-key={pki.work}/consul-agent-ca-key.pem"))
+
+
+def tls_flag(certificate: Certificate, more: str = NAMES) -> str:
+    authority, chain, key = certificate
+    return f'-hcl=tls {{ internal_rpc {{ ca_file = "{authority}" cert_file = "{chain}" key_file = "{key}" {more} }} }}'
+
+
+@pytest.fixture(scope="module")
+def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
+    return Pki(tmp_path_factory.mktemp("pki"))
+
+
+def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audits_tokens(tmp_path: Path) -> None:
+    servers = Servers(tmp_path, 3, [ACL], first_host=1, network=NETWORK)
+    for server in servers.all:
+        server.command.append(f'-hcl=audit {{ enabled = true sink "s" {{ path = "{server.folder}/audit/log.json" }} }}')
+        (server.folder / "audit").mkdir(parents=True)
+    with started(servers):
+        assert_closed_and_working(servers)
+        leader = servers.wait_for_leader()
+        follower = next(server for server in servers.all if server is not leader)
+        assert follower.running().output.count(OPEN_WARNING) == 1
+        reader, operator = token_with(leader, 'operator = "read"'), token_with(leader, 'operator = "write"')
+        assert open_to(port_of(follower), token=reader) == {"GetConfiguration"}
+        member = raft_pb2.RaftMember(id=raft_pb2.PeerId(node_id="n", store_id="s"), address=f"{NETWORK}.9:8300")
+        for action, expected in (
+            (consensus_pb2.MEMBER_CHANGE_ACTION_ADD_LEARNER, REFUSED),
+            (consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE, "NOT_FOUND"),
+        ):
+            change = consensus_pb2.ChangeMemberRequest(action=action, member=member)
+            assert call(port_of(follower), f"{CONSENSUS}ChangeMember", change, token=operator) == expected
+        assert call(port_of(follower), f"{CONSENSUS}Propose", token=ROOT) == REFUSED
+        assert call(port_of(follower), f"{CONSENSUS}TransferLeadership", token=operator) == "OK"
+        assert servers.wait_for_leader() is not leader
+
+        def transfers() -> list[str]:
+            return [
+                line for file in (follower.folder / "audit").iterdir() for line in file.read_text().splitlines() if "leadership" in line
+            ]
+
+        eventually(lambda: len(transfers()) == 3, 10, "two refused transfers and one that was done are in the audit log")
+        follower.kill()
+        follower.start()
+        assert_closed_and_working(servers)
+        assert follower.interrupt() == 0
+        assert "removed from the raft configuration" in follower.running().output
+
+
+def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on_the_way_back(tmp_path: Path) -> None:
+    try:
+        old = program_of(last_version(), tmp_path / "old")
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    servers = Servers(tmp_path, 2, [ACL], first_host=11, network=NETWORK)  # each write needs both
+    changing, other = servers.all
+    changing.program = old
+    with started(servers):
+        for program, expected in ((old, "INVALID_ARGUMENT"), (prepared_rostra(), REFUSED), (old, "INVALID_ARGUMENT")):
+            if program != changing.program:
+                changing.kill()
+                changing.program = program
+                changing.start()
+            for server in servers.all:
+                put(server, "/v1/kv/a", server.name)
+            eventually(lambda expected=expected: call(port_of(other), f"{CONSENSUS}Propose") == expected, 10, expected)
+        assert other.running().output.count("until this older server is upgraded") == 1
+
+
+@pytest.mark.interop
+def test_with_the_log_on_etcd_servers_have_tickets_too(tmp_path: Path) -> None:
+    with etcd.started(etcd.Etcd(tmp_path)) as cluster, started(on_etcd(tmp_path, cluster, [ACL], count=2)) as servers:
+        assert_closed_and_working(servers)
+        leader = servers.wait_for_leader()
+        follower = next(server for server in servers.all if server is not leader)
+        streams = 'rostra_rpc_open_streams{method="Propose",service="rostra.v1.ConsensusService"}'
+
+        def proposers(server: Server) -> float:
+            lines = server.api.ask("GET", "/v1/agent/metrics?format=prometheus", headers={"X-Consul-Token": ROOT}).text.splitlines()
+            return next(float(line.split()[1]) for line in lines if line.startswith(streams))
+
+        eventually(lambda: proposers(leader) == proposers(follower) + 1, 10, "the leader has the stream of the follower")
+
+
+def test_where_names_are_not_checked_a_certificate_proves_nothing_and_tickets_decide(tmp_path: Path, pki: Pki) -> None:
+    flags = [ACL, tls_flag(made(pki, "client"), "")]
+    with started(Servers(tmp_path, 2, flags, first_host=21, network=NETWORK)) as servers:
+        assert_closed_and_working(servers, certificate=made(pki, "server"))
+
+
+def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datacenter_counts(tmp_path: Path, pki: Pki) -> None:
+    domain = "-domain=example.org"
+    flags = [ACL, tls_flag(made(pki, "server", domain)), domain, f"-grpc-addr={NETWORK}.31:{Ports.free(f'{NETWORK}.31').grpc}"]
+    with started(Servers(tmp_path, 1, flags, first_host=31, network=NETWORK)) as servers:
+        (server,), door = servers.all, flags[-1].partition("=")[2]
+        client, cli = made(pki, "client", domain), made(pki, "cli", domain)
+        for stranger in (client, cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
+            assert_closed_and_working(servers, certificate=stranger)
+        assert open_to(door, Listener.ROLE_DOOR, certificate=cli) == set()
+        reads = {"GetStatus", "ListMembers", "WatchMembers", "ListCoordinates", "WatchUserEvents"}
+        assert open_to(door, Listener.ROLE_DOOR, certificate=client) == reads
+        assert open_to(door, Listener.ROLE_DOOR, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
+        another = made(pki, "server", domain)
+        assert call(port_of(server), f"{CONSENSUS}Propose", certificate=another) == "INVALID_ARGUMENT"
+        assert call(door, f"{CONSENSUS}Attach", certificate=another) == "INVALID_ARGUMENT"
+        assert OPEN_WARNING not in server.running().output
+
+
+@pytest.mark.interop
+def test_without_access_control_consuls_certificates_protect_the_log_and_operators_need_nothing(tmp_path: Path) -> None:
+    if shutil.which("consul") is None:
+        pytest.skip("consul is not on PATH")
+    for words in ("ca create", "cert create -server", "cert create -client"):
+        subprocess.run(["consul", "tls", *words.split()], cwd=tmp_path, check=True, capture_output=True, timeout=60)
+    of_server, of_client = (
+        (tmp_path / "consul-agent-ca.pem", tmp_path / f"dc1-{kind}-consul-0.pem", tmp_path / f"dc1-{kind}-consul-0-key.pem")
+        for kind in ("server", "client")
+    )
+    with started(Servers(tmp_path, 2, [tls_flag(of_server)], first_host=41, network=NETWORK)) as servers:
+        assert open_to(port_of(servers.all[0]), certificate=of_client) == {"GetConfiguration", "ChangeMember", "TransferLeadership"}
+
+
+def test_the_roles_of_a_client_node_meet_with_its_certificate_and_another_client_needs_a_token(tmp_path: Path, pki: Pki) -> None:
+    with started(Servers(tmp_path, 1, [ACL, tls_flag(made(pki, "server"))], first_host=51, network=NETWORK)) as servers:
+        (server,), host, own, other = servers.all, f"{NETWORK}.52", made(pki, "client"), made(pki, "client")
+        door = f"{host}:{server.ports.grpc}"
+        command = ["gossip", "-node=c", "-datacenter=dc1", f"-bind={host}", f"-grpc-addr={door}", f"-data-dir={tmp_path}/c", ACL]
+        joining = [*server.ports.flags("serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}", tls_flag(own)]
+        gossip = Running(prepared_rostra(), tmp_path / "gossip", [*command, *joining])
+        try:
+            token = token_with(server, 'agent "c" { policy = "write" }')
+            eventually(lambda: call(door, f"{GOSSIP}SetTags", certificate=other, token=token) == "OK", 30, "a server judges the token")
+            assert call(door, f"{GOSSIP}SetTags", certificate=other) == REFUSED
+            assert call(door, f"{GOSSIP}ListKeys", certificate=other, token=token) == REFUSED
+            server.kill()
+            assert call(door, f"{GOSSIP}SetTags", certificate=other, token=token) == "UNAVAILABLE"
+            assert call(door, f"{GOSSIP}SetTags", certificate=own) == "OK"
+        finally:
+            gossip.kill()
+
+
+def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_door_is_warned_of(tmp_path: Path) -> None:
+    host = f"{NETWORK}.61"
+    ports = Ports.free(host)
+    shared = ["agent", "-server", "-bootstrap", f"-bind={host}", f"-data-dir={tmp_path}/data", "-serf-wan-port=-1"]
+    shared += ports.flags("server", "serf_lan")
+    address = f"{host}:{ports.server}"
+    processes = [Running(prepared_rostra(), tmp_path / "log", [*shared, "-roles=consensus"])]
+    try:
+        processes.append(
+            Running(prepared_rostra(), tmp_path / "rest", [*shared, "-roles=gossip,catalog", ACL, f"-grpc-addr=0.0.0.0:{ports.grpc}"])
+        )
+        processes[1].wait_for_line("access control does not protect consensus and gossip at the role door", 30)
+        processes[0].wait_for_line("this process lacks the acl block", 30)
+        eventually(lambda: call(address, f"{CONSENSUS}GetConfiguration", token=ROOT) == "OK", 30, "the catalog knows the token")
+        assert open_to(address) == set()
+        processes[1].kill()
+        assert call(address, f"{CONSENSUS}Propose") == REFUSED
+        assert call(address, f"{CONSENSUS}GetConfiguration") == "UNAVAILABLE"
+    finally:
+        for process in processes:
+            process.kill()
