@@ -22,7 +22,6 @@ from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.metrics import MetricWrapperBase
 
 import rostra
-from rostra.agent.doors import PUBLIC_SERVICES
 from rostra.catalog.metrics import AUTOPILOT, STATE_MACHINE
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
@@ -36,6 +35,7 @@ from rostra.gateway.request import READ_PARAMETERS
 from rostra.gateway.request_rights import RIGHTS
 from rostra.gateway.routes import Route, build_table
 from rostra.gateway.unserved import UNSERVED
+from rostra.rpc.who_may_call import Listener, offered
 from rostra.telemetry.consul_names import PEER, prometheus_name
 from rostra.telemetry.runtime import RUNTIME
 from rostra.tls.expiry_watch import TLS
@@ -180,8 +180,10 @@ def _rights(route: Route) -> str:
 
 def grpc() -> Page:
     yield "# gRPC API"
+    ours = [path.split("/")[1].removeprefix("rostra.v1.") for path in offered(Listener.GRPC_PORT) if path.startswith("/rostra.v1.")]
+    public = [service for service in dict.fromkeys(ours) if service != "GossipService"]
     yield (
-        f"Package `rostra.v1`. Port 8502 (the client address) is public: {', '.join(PUBLIC_SERVICES)} "
+        f"Package `rostra.v1`. Port 8502 (the client address) is public: {', '.join(public)} "
         "and the reading half of GossipService, with `grpc.health.v1` and reflection. The rest is spoken between agents (8300) and at role "
         "doors (sockets in the data folder). Port 8502 also has Envoy's `StreamAggregatedResources`, with which "
         "[any gRPC program finds services](../guides/xds.md). "

@@ -6,16 +6,17 @@ from typing import Final
 
 from rostra.accepting import GRPC_SHARE, open_files_limit
 from rostra.agent.assembly import Assembly
-from rostra.agent.doors import PUBLIC_SERVICES, SERVICES_OF, credentials, socket_ownership
-from rostra.agent.gossip_servicer import PUBLIC_GOSSIP_METHODS, PublicGossip
+from rostra.agent.doors import SERVICES_OF, credentials, socket_ownership
+from rostra.agent.gossip_servicer import PublicGossip
 from rostra.listening import UNIX
 from rostra.model.addresses import host_port
 from rostra.rpc.doors import Door, Readiness
 from rostra.rpc.forward import forward, readiness
+from rostra.rpc.gate import guarded
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.rated_methods import with_rates
+from rostra.rpc.who_may_call import Listener
 from rostra.v1 import gossip_pb2_grpc
-from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
 
 FORWARDED_ROLES: Final = ("gossip", "catalog", "local")
 """If one of these roles runs in another process, the public gRPC door of the gateway forwards requests to it."""
@@ -50,7 +51,6 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     if hub is not None and hub.callers.is_on and wiring.reaches("gossip"):
         gossip = PublicGossip(wiring.channel("gossip"), hub.callers, assembly.identity.name)  # type: ignore[abstract] # only public methods
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
-    public = [f"/rostra.v1.GossipService/{method}" for method in PUBLIC_GOSSIP_METHODS]
-    shown = handlers.only([*public, f"/{DISCOVERY_SERVICE}/*", *(f"/rostra.v1.{service}/*" for service in PUBLIC_SERVICES)])
+    shown = guarded(handlers, Listener.GRPC_PORT)
     rated = with_rates(shown, assembly.rates, for_clients=True)
     return rated, {service: ask for service, ask in ready.items() if service in shown.services}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -17,8 +18,9 @@ from ..consensus.servers import Server, Servers, started
 from ..deploy.previous import NoHistory, last_version, program_of
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
+from ..harness.http import Api
 from ..harness.ports import Ports
-from ..harness.program import prepared_rostra
+from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 from ..harness.waiting import eventually
 from ..tls.pki import Pki
@@ -99,6 +101,14 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
     return Pki(tmp_path_factory.mktemp("pki"))
 
 
+@pytest.fixture(scope="module")
+def old(tmp_path_factory: pytest.TempPathFactory) -> Program:
+    try:
+        return program_of(last_version(), tmp_path_factory.mktemp("old"))
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+
+
 def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audits_tokens(tmp_path: Path) -> None:
     servers = Servers(tmp_path, 3, [ACL], first_host=1, network=NETWORK)
     for server in servers.all:
@@ -135,11 +145,7 @@ def test_without_tls_tickets_keep_strangers_out_and_the_catalog_judges_and_audit
         assert "removed from the raft configuration" in follower.running().output
 
 
-def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on_the_way_back(tmp_path: Path) -> None:
-    try:
-        old = program_of(last_version(), tmp_path / "old")
-    except NoHistory as reason:
-        pytest.skip(str(reason))
+def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on_the_way_back(tmp_path: Path, old: Program) -> None:
     servers = Servers(tmp_path, 2, [ACL], first_host=11, network=NETWORK)  # each write needs both
     changing, other = servers.all
     changing.program = old
@@ -153,6 +159,24 @@ def test_tickets_are_demanded_after_the_last_older_server_is_upgraded_and_not_on
                 put(server, "/v1/kv/a", server.name)
             eventually(lambda expected=expected: call(port_of(other), f"{CONSENSUS}Propose") == expected, 10, expected)
         assert other.running().output.count("until this older server is upgraded") == 1
+
+
+def test_an_older_client_agent_reaches_raft_only_with_the_token_of_its_caller(tmp_path: Path, old: Program) -> None:
+    with started(Servers(tmp_path, 1, [ACL], first_host=15, network=NETWORK)) as servers:
+        (server,), host = servers.all, f"{NETWORK}.16"
+        command = ["agent", "-node=c", f"-bind={host}", f"-client={host}", f"-data-dir={tmp_path}/c"]
+        command += [*server.ports.flags("http", "dns", "grpc", "serf_lan"), f"-retry-join={server.host}:{server.ports.serf_lan}"]
+        api = Api(f"{host}:{server.ports.http}")
+        try:
+            for flags, expected in (([ACL], 200), ([], 403)):  # without the block, it drops the token
+                client = Running(old, tmp_path / "client", [*command, *flags])
+                try:
+                    ask = partial(api.ask, "GET", "/v1/operator/raft/configuration", headers={"X-Consul-Token": ROOT})
+                    eventually(lambda ask=ask, expected=expected: ask().status_code == expected, 30, f"status {expected}")
+                finally:
+                    client.kill()
+        finally:
+            api.close()
 
 
 @pytest.mark.interop
