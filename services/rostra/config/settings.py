@@ -372,6 +372,8 @@ class Acl(Group, frozen=True):
     tokens: AclTokens
     token_replication: bool = False
     """Whether a secondary datacenter has copies of the primary one's tokens."""
+    require_https_for_jwks: bool = False
+    """Whether the keys of auth methods must not come by plain HTTP from other machines."""
 
 
 class Roles(Group, frozen=True):

@@ -53,6 +53,8 @@ ACL = (
         "(extend-cache, async-cache), or for all tokens deny or allow.", field="acl.down_policy", choices=DOWN_POLICIES),
     Key(WORKS, "acl.report_only", BOOL, False, "Permit everything except access control itself, and log what would be refused.",
         field="acl.report_only", why="Consul does not have this setting"),
+    Key(WORKS, "acl.require_https_for_jwks", BOOL, False, "Servers fetch no keys of auth methods by plain HTTP from other machines.",
+        field="acl.require_https_for_jwks", why="Consul does not have this setting"),
     Key(WORKS, "acl.enable_key_list_policy", BOOL, False, "Listing keys needs the level list.", field="acl.key_list_policy"),
     Key(WORKS, "acl.enable_token_persistence", BOOL, False, "Keep the agent's tokens that the API set in the data folder.",
         field="acl.token_persistence"),
