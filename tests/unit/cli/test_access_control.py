@@ -124,6 +124,18 @@ def test_a_login_writes_the_secret_for_its_owner_only_and_replaces_what_a_link_l
     assert sorted(os.listdir(tmp_path)) == ["job.jwt", "old", "sink"]
 
 
+def test_a_login_sends_no_token_and_can_create_the_token_file(
+    rostra: Rostra, agent: FakeAgent, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "job.jwt").write_text("ey")
+    agent.answers["POST /v1/acl/login"] = TOKEN
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN_FILE", f"{tmp_path}/t")
+    for flags in ((), (), (f"-token-file={tmp_path}/none",)):
+        assert rostra("login", "-method=ci", f"-bearer-token-file={tmp_path}/job.jwt", f"-token-sink-file={tmp_path}/t", *flags).code == 0
+        assert "x-consul-token" not in {name.lower() for name in agent.requests[-1].headers}
+    assert (tmp_path / "t").read_text() == SECRET
+
+
 def test_a_refused_login_leaves_the_file_alone_and_one_without_a_place_for_the_secret_is_not_tried(
     rostra: Rostra, agent: FakeAgent, tmp_path: Path
 ) -> None:

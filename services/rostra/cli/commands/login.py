@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -35,7 +36,9 @@ def run(arguments: Sequence[str]) -> int:
     for name in ("method", "token-sink-file", "bearer-token-file"):
         required(options, name)
     body = {"AuthMethod": options.method, "BearerToken": _credentials(options.bearer_token_file), "Meta": dict(options.meta)}
-    api = Api(options)
+    # A login needs no token, and the file that it would be read from is often the one that this command creates.
+    options.token = options.token_file = ""
+    api = Api(options, {**os.environ, "CONSUL_HTTP_TOKEN": "", "CONSUL_HTTP_TOKEN_FILE": ""})
     with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
         answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         sink.write(json.loads(answer.body)["SecretID"].encode())
