@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from rostra.errors import BadRequest
 from rostra.filters.patterns import PatternError, compile_pattern
-from rostra.filters.selectors import FieldKind, Schema, Selected, select
+from rostra.filters.selectors import FieldKind, Schema, Selected, UnknownValue, select
 
 Predicate: TypeAlias = Callable[[Any], bool]
 
@@ -79,6 +79,16 @@ def _all_of(parts: list[Predicate]) -> Predicate:
     return lambda record: all(part(record) for part in parts)
 
 
+def _if_unknown(test: Predicate, result: bool) -> Predicate:
+    def decide(record: Any) -> bool:
+        try:
+            return test(record)
+        except UnknownValue:
+            return result
+
+    return decide
+
+
 def _error(text: str, place: int, problem: str) -> BadRequest:
     """Creates an error with line, column and offset, counted as in Consul."""
     line = text.count("\n", 0, place) + 1
@@ -108,6 +118,7 @@ class _Parser:
         self._tokens = _tokens(text)
         self._next = 0
         self._depth = 0
+        self._negations = 0
 
     def parse(self) -> Predicate:
         predicate = self._or()
@@ -133,13 +144,17 @@ class _Parser:
             raise self._error(f"nested deeper than {MAX_DEPTH}")
         try:
             if self._take("not"):
+                self._negations += 1
                 inner = self._not()
+                self._negations -= 1
                 return lambda record: not inner(record)
             if self._take("("):
                 inner = self._or()
                 self._expect(")")
                 return inner
-            return self._match()
+            test = self._match()
+            # A comparison with an unknown value gets the result that speaks against the whole expression.
+            return _if_unknown(test, self._negations % 2 == 1) if self._schema.has_unknowns else test
         finally:
             self._depth -= 1
 
@@ -179,7 +194,7 @@ class _Parser:
         if selected.kind not in (FieldKind.TEXT, FieldKind.TEXTS, FieldKind.MAP):
             raise self._mismatch(selected, value, "in")
         wanted = self._text_of(value)
-        return selected.predicate(lambda found: (wanted in (found or ())) is not negated)
+        return selected.predicate(lambda found: (found is not None and wanted in found) is not negated)
 
     def _matches(self, selected: Selected, operator: Token, negated: bool) -> Predicate:
         token = self._peek

@@ -9,7 +9,13 @@ from typing import Any, Final, TypeAlias
 
 from msgspec import Struct
 
+from rostra.errors import RostraError
+
 Get: TypeAlias = Callable[[Any], Any]
+
+
+class UnknownValue(RostraError):
+    """A getter cannot tell the value of its field, nor whether there is one."""
 
 
 class FieldKind(enum.Enum):
@@ -25,17 +31,22 @@ class FieldKind(enum.Enum):
 
 
 class Field(Struct, frozen=True):
-    """One field. ``inner`` is the schema of a record, or of each item of a map or list; None for texts."""
+    """One field. ``inner`` is the schema of a record, or of each item of a map or list. A map without it has ``items``."""
 
     kind: FieldKind
     get: Get
     inner: Schema | None = None
+    items: FieldKind = FieldKind.TEXT
 
 
 class Schema(Struct, frozen=True, eq=False):
-    """The fields of one type of record. Schemas are compared by identity."""
+    """The fields of one type of record. Schemas are compared by identity.
+
+    ``has_unknowns``: getters may raise ``UnknownValue``. A record then matches only if it does whatever the result of those comparisons is.
+    """
 
     fields: Mapping[str, Field]
+    has_unknowns: bool = False
 
 
 class Selected(Struct, frozen=True):
@@ -56,25 +67,18 @@ class Selected(Struct, frozen=True):
 def select(schema: Schema, parts: Sequence[str]) -> Selected | None:
     """Returns the selector with these parts, or None if the schema does not have it."""
     steps: list[tuple[Get, bool]] = []
-    kind, inner = FieldKind.RECORD, schema
+    field = Field(FieldKind.RECORD, lambda record: record, schema)
     for part in parts:
-        match kind:
-            case FieldKind.RECORD | FieldKind.LIST:
-                field = inner.fields.get(part)
-                if field is None:
-                    return None
-                if kind is FieldKind.LIST:
-                    steps[-1] = (steps[-1][0], True)
-                steps.append((field.get, False))
-                kind, inner = field.kind, field.inner or schema
-                if kind is FieldKind.MAP and field.inner is None:
-                    inner = _TEXT_ITEM
-            case FieldKind.MAP:
-                steps.append((_item(part), False))
-                kind, inner = (FieldKind.TEXT, schema) if inner is _TEXT_ITEM else (FieldKind.RECORD, inner)
-            case _:
-                return None
-    return Selected(".".join(parts), kind, tuple(steps))
+        if field.kind is FieldKind.MAP:
+            field = Field(field.items if field.inner is None else FieldKind.RECORD, _item(part), field.inner)
+        elif field.inner is not None and part in field.inner.fields:
+            if field.kind is FieldKind.LIST:
+                steps[-1] = (steps[-1][0], True)
+            field = field.inner.fields[part]
+        else:
+            return None
+        steps.append((field.get, False))
+    return Selected(".".join(parts), field.kind, tuple(steps))
 
 
 def _one_of(get: Get, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
@@ -114,7 +118,6 @@ def _constant(kind: FieldKind, value: object, inner: Schema | None = None) -> Fi
     return Field(kind, lambda _: value, inner)
 
 
-_TEXT_ITEM: Final = Schema({})
 _ADDRESS: Final = Schema({"Address": _text("address"), "Port": _number("port")})
 _WEIGHTS: Final = Schema({"Passing": _number("passing"), "Warning": _number("warning")})
 
