@@ -27,7 +27,9 @@ def client_context(
     if protocols:
         context.set_alpn_protocols(list(protocols))
     if ca_file or ca_path or authorities:
-        context.load_verify_locations(ca_file or None, ca_path or None, authorities or None)
+        # Python takes only ASCII as PEM text, but the comments between certificates can have any letters.
+        pem = authorities.encode("ascii", "ignore").decode() + "\n" if authorities else None
+        context.load_verify_locations(ca_file or None, ca_path or None, pem)
         _trust_folder(context, ca_path)
     elif is_verified:
         context.load_default_certs()

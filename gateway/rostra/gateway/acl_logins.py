@@ -5,11 +5,8 @@ Every failed verification is 403, so that it does not look like a defect of the 
 
 from __future__ import annotations
 
-import time
 from typing import Final
 
-from rostra.access.failures import FailureLimit
-from rostra.errors import PermissionDenied
 from rostra.gateway.acl_records import acl_record
 from rostra.gateway.answer import Answer
 from rostra.gateway.bodies import Body, decode_body
@@ -19,9 +16,11 @@ from rostra.gateway.request import Request
 from rostra.gateway.sessions import refused_as_in_consul
 from rostra.gateway.settings import GatewaySettings
 from rostra.gateway.upstreams import AclApi
+from rostra.rpc.failed_logins import FailureLimit
 
 MAX_FAILURES: Final = 30
-"""Failed logins in a minute from one address. Further ones are answered 429."""
+FAILURES_PER_S: Final = 5.0
+"""Failed logins from one address: so many at once, and then at this rate."""
 DECODING: Final = "Bad request: Failed to decode request body: "
 
 
@@ -39,18 +38,14 @@ class LoginEndpoints:
     def __init__(self, acl: AclApi, settings: GatewaySettings) -> None:
         self._acl = acl
         self._settings = settings
-        self._failures = FailureLimit(MAX_FAILURES)
+        self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     async def login(self, request: Request) -> Answer:
         """A token that the request carries is ignored."""
         acl = self._asked(request)
-        self._failures.check(request.client, time.monotonic())
         wish = decode_body(request.body, LoginBody, DECODING)
-        try:
+        async with self._failures.attempt(request.client, (wish.auth_method, wish.bearer_token)):
             token = await refused_as_in_consul(acl.login(wish.auth_method, wish.bearer_token, wish.meta))
-        except PermissionDenied:
-            self._failures.add(request.client, time.monotonic())
-            raise
         return render_json(request, acl_record(token), self._settings)
 
     async def logout(self, request: Request) -> Answer:

@@ -7,7 +7,6 @@
 ``scope``        the decisions about the names of one resource; ``ranges`` finds each by one binary search
 ``grants``       the permissions of a token, from its policies, roles and identities
 ``questions``    asks permissions about one name or prefix
-``failures``     limits failed logins
 ``caller``       who a request acts for
 """
 

@@ -46,6 +46,7 @@ class AccessSettings(Struct, frozen=True, kw_only=True):
     denies_by_default: bool = True
     report_only: bool = False
     key_list_policy: bool = False
+    require_https_for_jwks: bool = False
     replica: ReplicaSettings | None = None
 
 

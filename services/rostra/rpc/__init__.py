@@ -4,6 +4,7 @@
 ``request_lists``       counts the lists in a request before it is converted
 ``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door
 ``who_may_call``        who may call each method at each kind of listener; ``gate`` enforces it
+``failed_logins``       limits the rate of failed logins
 ``doors``               listeners that serve them on ports and unix sockets
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC

@@ -48,6 +48,9 @@ CLAIMS: list[dict[str, Any]] = [
     {"user": "x", "groups": [{"a": 1}]}, {"user": "x", "groups": 5}, {"user": "x", "aud": "me"}, {"user": "x", "aud": []},
     {"user": "x", "iss": "them", "aud": "me"}, {"user": "x", "iss": "them", "aud": ["a", "you"]}, {"user": "x", "iss": "them", "aud": "z"},
     {"user": "x", "iss": "z", "aud": "me"}, {"user": "x", "aud": "me"}, {"user": "x", "iss": "them"},
+    {"user": "x", "aud": 0}, {"user": "x", "aud": False}, {"user": "x", "aud": {}},
+    {"user": "x", "iss": "them", "aud": ["me", 5]}, {"user": "x", "exp": False}, {"user": "x", "exp": ""}, {"user": "x", "exp": []},
+    {"user": "x", "exp": None}, {"user": "x", "exp": 0}, {"user": "x", "nbf": {}},
 ]  # fmt: skip
 TIMES: list[dict[str, Any]] = [
     {"iat": None}, {"iat": None, "exp": 100}, {"iat": None, "exp": 3600}, {"exp": 3600}, {"exp": -40}, {"exp": -80}, {"iat": -190},
@@ -78,6 +81,8 @@ def credentials() -> Iterator[tuple[str, str]]:
     yield "a string as time", signed({"iat": str(now), "user": "x"})
     yield "zero as time", signed({"iat": 0, "user": "x"})
     yield "critical header", signed({"iat": now, "user": "x"}, headers={"crit": ["foo"], "foo": 1})
+    yield "a line end", signed({"iat": now, "user": "x"}) + "\r\n"
+    yield "a blank in front", " " + signed({"iat": now, "user": "x"})
     yield from (("empty", ""), ("garbled", "abc"), ("three parts", "a.b.c"))
 
 

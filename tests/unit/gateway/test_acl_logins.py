@@ -74,12 +74,38 @@ async def test_a_login_can_give_policies_and_templated_policies(guarded: World) 
     assert answers == [{**asked[0], "Allow": True}, {**asked[1], "Allow": False}]
 
 
-async def test_a_client_that_fails_too_often_has_to_wait(guarded: World) -> None:
+async def test_a_program_that_fails_too_often_is_refused_but_good_credentials_from_its_address_pass(guarded: World) -> None:
     await ask(guarded, "PUT", "acl/auth-method", METHOD)
+    await ask(guarded, "PUT", "acl/binding-rule", {"AuthMethod": "sso", "BindType": "service", "BindName": "${value.user}"})
     body = {"AuthMethod": "sso", "BearerToken": signed(key=STRANGER)}
-    refused = [await ask(guarded, "POST", "acl/login", body) for _ in range(MAX_FAILURES + 1)]
-    assert {status for status, _ in refused[:-1]} == {403}
-    assert refused[-1] == (429, "too many failed logins from this address")
+    failures = 0
+    while (refused := await ask(guarded, "POST", "acl/login", body))[0] == 403:
+        failures += 1
+        assert failures < 20 * MAX_FAILURES
+    assert failures >= MAX_FAILURES
+    assert refused == (429, "too many failed logins from this address")
+    assert (await log_in(guarded, user="web"))["ServiceIdentities"] == [{"ServiceName": "web"}]
+
+
+async def test_a_rule_selects_only_what_its_type_of_auth_method_has(guarded: World) -> None:
+    await ask(guarded, "PUT", "acl/auth-method", METHOD)
+    rule = {"AuthMethod": "sso", "BindType": "service", "BindName": "web", "Selector": "serviceaccount.name != guest"}
+    problem = 'invalid Binding Rule: Selector is invalid: 1:1 (0): Selector "serviceaccount.name" is not valid'
+    assert await ask(guarded, "PUT", "acl/binding-rule", rule) == (500, problem)
+
+
+async def test_a_stored_rule_that_cannot_be_read_grants_nothing_and_the_others_still_count(
+    guarded: World, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    monkeypatch.setattr("rostra.catalog.access_writes.check_selector", lambda *_: None)  # as another version that accepts them
+    await ask(guarded, "PUT", "acl/auth-method", METHOD)
+    for name, selector in (("later", "value.user is new"), ("foreign", "serviceaccount.name != x"), ("web", "")):
+        made = await ask(
+            guarded, "PUT", "acl/binding-rule", {"AuthMethod": "sso", "BindType": "service", "BindName": name, "Selector": selector}
+        )
+        assert made["BindName"] == name
+    assert (await log_in(guarded))["ServiceIdentities"] == [{"ServiceName": "web"}]
+    assert caplog.messages.count("binding rule ignored: its selector is invalid") == 1
 
 
 async def test_an_auth_method_without_a_limit_for_its_tokens_is_warned_about(guarded: World) -> None:

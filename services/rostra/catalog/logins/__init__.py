@@ -2,9 +2,9 @@
 
 ``settings``    the configuration of an auth method; ``addresses`` are the URLs that it may have
 ``web_tokens``  verifies JSON Web Tokens, and takes names from their claims
-``keys``        public keys: given ones, and sets of keys that are fetched
+``keys``        public keys: given ones, and sets of keys; ``key_sets`` fetches these and keeps them fresh
 ``kubernetes``  has the API server verify a token
-``fetch``       one HTTP request with narrow limits
+``fetch``       one HTTP request with narrow limits, and its redirects
 ``verifiers``   one verifier for each auth method
 ``bindings``    from a verified identity to the links of a token
 ``service``     all of this, for AclService

@@ -1,4 +1,4 @@
-"""The URLs that servers may ask during a login: HTTPS, or HTTP on loopback addresses. Pure."""
+"""The URLs that servers may ask during a login. Pure."""
 
 from __future__ import annotations
 
@@ -27,29 +27,56 @@ class Target(NamedTuple):
         host = f"[{self.host}]" if ":" in self.host else self.host
         return host if self.port == (443 if self.is_tls else 80) else f"{host}:{self.port}"
 
+    @property
+    def origin(self) -> str:
+        """Scheme, host and port (RFC 6454)."""
+        return f"{'https' if self.is_tls else 'http'}://{self.authority}"
+
+    @property
+    def shown(self) -> str:
+        """The URL for messages. Its query is left out, because it can have a secret."""
+        return self.origin + self.path.partition("?")[0]
+
+    @property
+    def is_exposed(self) -> bool:
+        """Whether others can read and change the request: it is not encrypted, and can leave this machine."""
+        return not self.is_tls and not _is_loopback(self.host)
+
 
 def check_url(url: str) -> Target:
-    """The parts of a URL. Raises ``BadRequest`` if servers must not ask it."""
+    """The parts of a URL. Raises ``BadRequest`` if it is invalid."""
     if len(url) > MAX_LENGTH or not _PRINTABLE.fullmatch(url):
         raise BadRequest(f"a URL has at most {MAX_LENGTH} printable ASCII characters, and no blanks")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname or "", parts.port
     except ValueError as error:
-        raise BadRequest(f"{url} is no URL: {error}") from None
+        raise BadRequest(f"the URL is invalid: {error}") from None
     if parts.scheme not in ("http", "https") or not host:
-        raise BadRequest(f"{url} is no URL that begins with https://")
+        raise BadRequest("the URL must begin with https:// or http://, and a host")
     if parts.username is not None or parts.fragment:
-        raise BadRequest(f"{url} has a user or a fragment")
-    if parts.scheme == "http" and not _is_loopback(host):
-        raise BadRequest(f"{url} is not encrypted: use https. Plain http is permitted only for loopback addresses like 127.0.0.1")
+        raise BadRequest("the URL has a user or a fragment")
     is_tls = parts.scheme == "https"
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     return Target(host, port or (443 if is_tls else 80), path, is_tls)
+
+
+def check_next(previous: Target, url: str) -> Target:
+    """The parts of a URL that the answer of ``previous`` names. Raises ``BadRequest`` if it is invalid, or gives up encryption."""
+    target = check_url(url)
+    if previous.is_tls and not target.is_tls:
+        raise BadRequest(f"{previous.shown} leads to {target.shown}, which is not encrypted")
+    return target
+
+
+def refuse_exposed(target: Target) -> None:
+    """Raises ``BadRequest`` for a target that ``is_exposed``."""
+    if target.is_exposed:
+        raise BadRequest(f"{target.shown} is not encrypted: use https. Plain http is permitted only for localhost and loopback addresses")
 
 
 def _is_loopback(host: str) -> bool:
     try:
         return ipaddress.ip_address(host).is_loopback
     except ValueError:
-        return False  # a name can lead anywhere
+        return host.removesuffix(".") == "localhost"  # any other name can lead anywhere

@@ -8,6 +8,7 @@ from rostra.catalog.access_tables import AccessTables
 from rostra.errors import PermissionDenied
 from rostra.filters import compile_filter
 from rostra.filters.logins import LOGIN, Identity
+from rostra.filters.selectors import UnknownValue
 from rostra.model.access import BindingRule, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token
 from rostra.model.access_rules import fill_variables, is_identity
 
@@ -27,7 +28,8 @@ class Binder:
         self._templated: list[TemplatedPolicy] = []
 
     def add(self, rule: BindingRule) -> None:
-        """Adds what the rule grants, if its selector matches. Roles and policies that do not exist are left out, as in Consul."""
+        """Adds what the rule grants, if its selector matches. Roles and policies that do not exist are left out, as in Consul. Raises
+        ``BadRequest`` for a selector that this version cannot read."""
         if rule.selector and not compile_filter(rule.selector, LOGIN)(self._identity):
             return
         match rule.bind_type:
@@ -36,9 +38,9 @@ class Binder:
             case "node":
                 self._nodes.append(NodeIdentity(self._name(rule.bind_name, "node"), self._datacenter))
             case "role":
-                self._add_link(self._roles, fill_variables(rule.bind_name, self._identity), "role")
+                self._add_link(self._roles, self._fill(rule.bind_name), "role")
             case "policy":
-                self._add_link(self._policies, fill_variables(rule.bind_name, self._identity), "policy")
+                self._add_link(self._policies, self._fill(rule.bind_name), "policy")
             case "templated-policy":
                 name = self._name(rule.template_variable, "templated-policy") if rule.template_variable else ""
                 self._templated.append(TemplatedPolicy(rule.bind_name, name))
@@ -58,11 +60,17 @@ class Binder:
             templated_policies=tuple(self._templated),
         )
 
+    def _fill(self, template: str, *, lower: bool = False) -> str:
+        try:
+            return fill_variables(template, self._identity, lower=lower)
+        except UnknownValue as error:
+            raise PermissionDenied(f"cannot compute the bind name {template}: {error}") from None
+
     def _name(self, template: str, kind: str) -> str:
         """The name of a service or node. Values are put into it in lower case, as in Consul, unless the catalog has the name as it is."""
-        name = fill_variables(template, self._identity)
+        name = self._fill(template)
         if not self._is_registered("node" if kind == "node" else "service", name):
-            name = fill_variables(template, self._identity, lower=True)
+            name = self._fill(template, lower=True)
         if not is_identity(name):
             raise PermissionDenied(f'computed "{kind}" bind name for bind target is invalid: "{name}"')
         return name

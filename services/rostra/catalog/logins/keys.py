@@ -7,6 +7,7 @@ from typing import Any, Final, TypeAlias
 
 import jwt
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePublicKey
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
@@ -17,8 +18,8 @@ from rostra.errors import BadRequest
 
 PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
 
-MAX_KEYS: Final = 32
-"""Most keys that are used of a set."""
+_PUBLIC: Final = ("kty", "crv", "n", "e", "x", "y")
+"""The members of a JWK that are the public key (RFC 7518, section 6)."""
 _CURVES: Final = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
 
 
@@ -46,7 +47,7 @@ def read_public_key(text: str, place: str) -> Key:
     try:
         is_certificate = b"BEGIN CERTIFICATE-" in pem
         key = x509.load_pem_x509_certificate(pem).public_key() if is_certificate else load_pem_public_key(pem)
-    except ValueError:
+    except (ValueError, UnsupportedAlgorithm):
         key = None
     if not isinstance(key, PublicKey):
         problem = "data does not contain any valid RSA, ECDSA, or ED25519 public keys"
@@ -55,16 +56,16 @@ def read_public_key(text: str, place: str) -> Key:
 
 
 def read_key_set(document: dict[str, Any]) -> Sequence[Key]:
-    """The public keys for signatures in a set. Takes up to 10 ms. Secret keys are left out: anybody who can read the set has them."""
+    """The public keys for signatures in a set. Slow for a large set. Secret keys are left out: anybody who can read the set has them."""
     entries = document.get("keys")
     found = []
-    for entry in entries[:MAX_KEYS] if isinstance(entries, list) else ():
-        if not isinstance(entry, dict) or entry.get("use", "sig") != "sig":
+    for entry in entries if isinstance(entries, list) else ():
+        if not isinstance(entry, dict) or (entry.get("use") or "sig") != "sig" or "d" in entry:
             continue
         try:
-            key = jwt.PyJWK(entry).key
-        except (jwt.PyJWTError, ValueError, TypeError):
+            key = jwt.PyJWK({name: entry[name] for name in _PUBLIC if name in entry}).key
+        except (jwt.PyJWTError, ValueError, TypeError, KeyError):
             continue
         if isinstance(key, PublicKey):
-            found.append(Key(key, str(entry.get("kid", ""))))
+            found.append(Key(key, str(entry.get("kid") or "")))
     return found

@@ -2,51 +2,52 @@
 
 from __future__ import annotations
 
-import time
+import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from rostra.access.failures import FailureLimit
 from rostra.catalog import metrics
 from rostra.catalog.driver import CatalogDriver
 from rostra.catalog.logins.bindings import Binder
 from rostra.catalog.logins.verifiers import Verifiers
-from rostra.errors import PermissionDenied
+from rostra.errors import BadRequest, PermissionDenied
 from rostra.filters.logins import Identity
 from rostra.model.access import AuthMethod, Token
+from rostra.rpc.failed_logins import FailureLimit
 from rostra.rpc.time_slices import in_slices
 
+log = logging.getLogger("rostra.catalog")
+
 MAX_FAILURES: Final = 100
-"""Failed logins in a minute from one address. It can be an agent with many clients, which limits each of them itself."""
+FAILURES_PER_S: Final = 20.0
+"""Failed logins from one address: so many at once, and then at this rate. It can be an agent, which limits each of its clients itself."""
 
 
 class Logins:
-    """Verifies credentials, and finds out what their owner gets. ``clock`` returns seconds since 1970."""
+    """Verifies credentials, and finds out what their owner gets. ``clock`` returns seconds since 1970. ``requires_https``: keys are
+    not fetched by plain HTTP from other machines."""
 
-    def __init__(self, driver: CatalogDriver, datacenter: str, clock: Callable[[], float]) -> None:
+    def __init__(self, driver: CatalogDriver, datacenter: str, clock: Callable[[], float], *, requires_https: bool = False) -> None:
         self._driver = driver
         self._datacenter = datacenter
-        self._verifiers = Verifiers(clock)
-        self._failures = FailureLimit(MAX_FAILURES)
+        self._verifiers = Verifiers(clock, requires_https=requires_https)
+        self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     async def check(self, method: AuthMethod) -> Sequence[str]:
         """Checks an auth method before it is written, also with the systems that it names. Returns warnings."""
-        await self._verifiers.of(method).prepare()
+        warnings = await self._verifiers.of(method).prepare()
         if method.max_token_ttl_ns:
-            return ()
-        return [f"auth method {method.name} has no MaxTokenTTL: its tokens stay until each client logs out, so they can pile up"]
+            return warnings
+        return [*warnings, f"auth method {method.name} has no MaxTokenTTL: its tokens stay until each client logs out, so they can pile up"]
 
     async def verify(self, name: str, credentials: str, source: str) -> tuple[AuthMethod, Token]:
         """The auth method, and the links of the new token. ``source`` is the address of the client; empty: not limited. Raises
         ``PermissionDenied`` for every failed verification."""
-        if source:
-            self._failures.check(source, time.monotonic())
-        try:
+        credentials = "".join(credentials.split())  # as read from a file: a JWT has no white space of its own
+        if not source:
             return await self._verify(name, credentials)
-        except PermissionDenied:
-            if source:
-                self._failures.add(source, time.monotonic())
-            raise
+        async with self._failures.attempt(source, (name, credentials)):
+            return await self._verify(name, credentials)
 
     async def _verify(self, name: str, credentials: str) -> tuple[AuthMethod, Token]:
         access = self._driver.state.store.access
@@ -70,7 +71,10 @@ class Logins:
         binder = Binder(access, identity, self._datacenter, self._is_registered)
         rules = [rule for rule in access.binding_rules if rule.auth_method.lower() == method.name.lower()]
         async for rule in in_slices(rules):
-            binder.add(rule)
+            try:
+                binder.add(rule)
+            except BadRequest as error:  # another version has accepted it; rules only add rights, so the others still count
+                log.warning("binding rule ignored: its selector is invalid", extra={"rule": rule.id, "error": str(error)})
         return binder.links()
 
     def _is_registered(self, kind: str, name: str) -> bool:

@@ -10,15 +10,15 @@ from typing import Any, Final, TypeVar
 
 from msgspec import Struct
 
-from rostra.catalog.logins.addresses import check_url
+from rostra.catalog.logins.addresses import check_url, refuse_exposed
 from rostra.config.durations import parse_duration
 from rostra.errors import BadRequest
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
 """What ``JWTSupportedAlgs`` may have. Without it, EdDSA is accepted too. Consul 1.8.7 ignores it for given keys; here it always counts."""
 EDDSA: Final = "EdDSA"
-MAX_KEYS: Final = 32
-"""Most public keys of an auth method. A login tries each of them."""
+MAX_KEYS: Final = 256
+"""Most public keys that one login tries: the given ones, or those of a fetched set that fit the key ID of the token."""
 
 V = TypeVar("V")
 
@@ -82,8 +82,9 @@ def read_kubernetes_settings(config: Mapping[str, Any]) -> KubernetesSettings:
     """The settings in the configuration of a ``kubernetes`` method. A host without a scheme is asked by HTTPS."""
     host = _text(config, "Host")
     host = (host if "://" in host else f"https://{host}").rstrip("/")
-    _check(host, "Host")
-    return KubernetesSettings(host=host, authorities=_text(config, "CACert"), token=_text(config, "ServiceAccountJWT").strip())
+    _check(host, "Host", has_secrets=True)
+    token = "".join(_text(config, "ServiceAccountJWT").split())
+    return KubernetesSettings(host=host, authorities=_text(config, "CACert"), token=token)
 
 
 def _refuse(name: str, problem: str) -> BadRequest:
@@ -147,8 +148,10 @@ def _url(config: Mapping[str, Any], name: str) -> str:
     return url
 
 
-def _check(url: str, name: str) -> None:
+def _check(url: str, name: str, *, has_secrets: bool = False) -> None:
     try:
-        check_url(url)
+        target = check_url(url)
+        if has_secrets:
+            refuse_exposed(target)
     except BadRequest as error:
         raise _refuse(name, f"error checking {name}: {error}") from None

@@ -7,30 +7,24 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from rostra.catalog.logins.fetch import fetch
-from rostra.catalog.logins.keys import Key, read_key_set, read_public_key
+from rostra.catalog.logins.key_sets import FetchedKeys
+from rostra.catalog.logins.keys import Key, read_public_key
 from rostra.catalog.logins.kubernetes import KubernetesVerifier
 from rostra.catalog.logins.settings import JwtSettings, read_jwt_settings
-from rostra.catalog.logins.web_tokens import check_claims, key_id_of, names_in, read_claims
-from rostra.errors import BadRequest, PermissionDenied, RostraError, Unavailable
+from rostra.catalog.logins.web_tokens import Claims, check_claims, key_id_of, names_in, read_claims
+from rostra.errors import BadRequest, PermissionDenied, Unavailable
 from rostra.filters.logins import Identity
 from rostra.model.access import AuthMethod
 from rostra.model.access_rules import config_of
 
-FRESH_S: Final = 300.0
-"""Fetched keys are fetched again after this time, so that withdrawn ones lose their effect."""
-KEPT_S: Final = 3600.0
-"""How long fetched keys are used if they cannot be fetched again."""
-PAUSE_S: Final = 10.0
-"""Shortest time between two fetches for tokens with an unknown key ID. Anybody can send such tokens."""
 MAX_VERIFIERS: Final = 256
 
 
 class Verifier(Protocol):
     """Verifies the credentials for one auth method."""
 
-    async def prepare(self) -> None:
-        """Checks what only other systems can tell, when the method is written. Raises ``BadRequest``."""
+    async def prepare(self) -> Sequence[str]:
+        """Checks what only other systems can tell, when the method is written. Returns warnings. Raises ``BadRequest``."""
         ...
 
     async def verify(self, token: str) -> Identity:
@@ -41,7 +35,8 @@ class Verifier(Protocol):
 class Verifiers:
     """Keeps the verifiers used last, with the keys that they have fetched. ``clock`` returns seconds since 1970."""
 
-    def __init__(self, clock: Callable[[], float]) -> None:
+    def __init__(self, clock: Callable[[], float], *, requires_https: bool = False) -> None:
+        self._requires_https = requires_https
         self._clock = clock
         self._kept: OrderedDict[tuple[str, str], Verifier] = OrderedDict()
 
@@ -50,8 +45,10 @@ class Verifiers:
         key = (method.type, method.config)
         if key not in self._kept:
             config = config_of(method)
-            is_jwt = method.type == "jwt"
-            self._kept[key] = JwtVerifier(read_jwt_settings(config), self._clock) if is_jwt else KubernetesVerifier(config)
+            if method.type == "jwt":
+                self._kept[key] = JwtVerifier(read_jwt_settings(config), self._clock, requires_https=self._requires_https)
+            else:
+                self._kept[key] = KubernetesVerifier(config)
         self._kept.move_to_end(key)
         while len(self._kept) > MAX_VERIFIERS:
             self._kept.popitem(last=False)
@@ -61,72 +58,41 @@ class Verifiers:
 class JwtVerifier:
     """Verifies JSON Web Tokens."""
 
-    def __init__(self, settings: JwtSettings, clock: Callable[[], float]) -> None:
+    def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool) -> None:
         self._settings = settings
         self._clock = clock
-        self._keys: Sequence[Key] = [
-            read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)
-        ]
-        self._fetched_at = self._tried_at = float("-inf")
-        self._problem = ""
-        self._fetching = asyncio.Lock()
+        self._given = [read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)]
+        self._fetched = FetchedKeys(settings, clock, requires_https=requires_https)
 
-    async def prepare(self) -> None:
-        if self._settings.public_keys:
-            return
+    async def prepare(self) -> Sequence[str]:
+        if self._given:
+            return ()
         name = "JWKSURL" if self._settings.keys_url else "OIDCDiscoveryURL"
         try:
-            await self._fetch()
-        except RostraError as error:
+            return await self._fetched.fetch()
+        except Unavailable as error:
             raise BadRequest(f"Invalid Auth Method: error checking {name}: {error}", field=f"Config.{name}") from None
 
     async def verify(self, token: str) -> Identity:
         settings = self._settings
-        keys = await self._keys_for(key_id_of(token))
-        claims = await asyncio.to_thread(read_claims, token, keys, settings.algorithms)  # with many keys, it can take 10 ms
+        claims = await self._signed_claims(token)
         if settings.discovery_url and claims.get("iss") != settings.discovery_url:
             raise PermissionDenied(f'error validating signature: token issued by a different provider, expected "{settings.discovery_url}"')
         check_claims(claims, settings, self._clock(), needs_expiration=bool(settings.discovery_url))
         return names_in(claims, settings)
 
-    async def _keys_for(self, key_id: str) -> Sequence[Key]:
-        """The keys that can have signed a token. While one login fetches them again, the others use those that are known."""
-        if self._settings.public_keys:
-            return self._keys
-        enough_s = KEPT_S if self._fetching.locked() else FRESH_S
-        if self._age_s() <= enough_s and (known := self._with_id(key_id)):
-            return known
-        async with self._fetching:
-            if self._clock() - self._tried_at > PAUSE_S:
-                try:
-                    await self._fetch()
-                except RostraError as error:
-                    self._problem = str(error)
-        if self._age_s() > KEPT_S:
-            raise Unavailable(f"the keys of the auth method cannot be fetched: {self._problem}")
-        return self._with_id(key_id)
+    async def _signed_claims(self, token: str) -> Claims:
+        key_id = key_id_of(token)
+        if self._given:
+            return await self._read(token, self._given)
+        keys = await self._fetched.known(key_id)
+        try:
+            return await self._read(token, keys)
+        except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
+            renewed = await self._fetched.renewed(key_id)
+            if renewed == keys:
+                raise
+        return await self._read(token, renewed)
 
-    def _with_id(self, key_id: str) -> Sequence[Key]:
-        return [key for key in self._keys if not key_id or key.id in ("", key_id)]
-
-    def _age_s(self) -> float:
-        return self._clock() - self._fetched_at
-
-    async def _fetch(self) -> None:
-        settings, url = self._settings, self._settings.keys_url
-        self._tried_at = self._clock()
-        if settings.discovery_url:
-            url = await self._discover(settings.discovery_url)
-        document = (await fetch(url, settings.authorities)).json()
-        self._keys = await asyncio.to_thread(read_key_set, document)
-        self._fetched_at = self._clock()
-
-    async def _discover(self, issuer: str) -> str:
-        """The URL of the keys (OpenID Connect Discovery 1.0, section 4)."""
-        document = (await fetch(f"{issuer.rstrip('/')}/.well-known/openid-configuration", self._settings.authorities)).json()
-        if document.get("issuer") != issuer:
-            raise Unavailable(f'issuer did not match the issuer returned by provider, expected "{issuer}" got "{document.get("issuer")}"')
-        url = document.get("jwks_uri")
-        if not isinstance(url, str) or (url.startswith("http:") and not issuer.startswith("http:")):
-            raise Unavailable("the provider names no URL of its keys that begins with https://")
-        return url
+    async def _read(self, token: str, keys: Sequence[Key]) -> Claims:
+        return await asyncio.to_thread(read_claims, token, keys, self._settings.algorithms)  # each key takes up to 1 ms

@@ -5,7 +5,8 @@ How long a token is valid follows Consul 1.8.7, also where claims are missing. E
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final
 
 import jwt
@@ -14,12 +15,15 @@ from msgspec import DecodeError, json
 from rostra.catalog.logins.keys import Key
 from rostra.catalog.logins.settings import JwtSettings
 from rostra.errors import PermissionDenied
+from rostra.filters.logins import Identity, MappedClaims
+from rostra.filters.selectors import UnknownValue
 
 MAX_LENGTH: Final = 32_768
 """Most characters of a token."""
 LONGEST_S: Final = 2**53
 """Larger times are no times."""
 NO_KEY: Final = "no known key successfully validated the token signature"
+_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
 _SIGNATURES: Final = jwt.PyJWS(options={"enforce_minimum_key_length": True})
 
 Claims = dict[str, Any]
@@ -55,20 +59,16 @@ def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_e
     _check_times(claims, settings, now_s, needs_expiration)
     if settings.issuer and claims.get("iss") != settings.issuer:
         raise _refuse("invalid issuer claim (iss)")
-    audiences = claims.get("aud") or []
-    audiences = [audiences] if isinstance(audiences, str) else audiences
+    audiences = _audiences(claims)
     if not settings.audiences and audiences:
         raise _refuse("audience claim found in JWT but no audiences are bound")
-    if settings.audiences and not (isinstance(audiences, list) and any(bound in audiences for bound in settings.audiences)):
+    if settings.audiences and not any(bound in audiences for bound in settings.audiences):
         raise _refuse("aud claim does not match any bound audience")
 
 
-def names_in(claims: Claims, settings: JwtSettings) -> Mapping[str, Mapping[str, Any]]:
+def names_in(claims: Claims, settings: JwtSettings) -> Identity:
     """The identity, as ``rostra.filters.logins`` describes it."""
-    return {
-        "value": {name: _text(found, path) for path, name in settings.claims.items() if (found := _find(claims, path)) is not None},
-        "list": {name: _texts(found, path) for path, name in settings.list_claims.items() if (found := _find(claims, path)) is not None},
-    }
+    return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
 def _decode(payload: bytes) -> Claims:
@@ -101,21 +101,58 @@ def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expi
 
 
 def _time(claims: Claims, name: str) -> float:
-    value = claims.get(name) or 0
+    value = claims.get(name)
+    if value is None:
+        return 0.0
     if isinstance(value, bool) or not isinstance(value, int | float) or not abs(value) < LONGEST_S:
         raise _refuse(f"{name} is no time")
     return float(value)
 
 
+def _audiences(claims: Claims) -> Sequence[str]:
+    value = claims.get("aud")
+    if value is None or value == "":
+        return ()
+    values = value if isinstance(value, list) else [value]
+    if not all(isinstance(each, str) for each in values):
+        raise _refuse("aud is neither a text nor a list of texts")
+    return values
+
+
+def _mapped(claims: Claims, names: Mapping[str, str], convert: Callable[[Any, str], object]) -> MappedClaims:
+    known, unknown = {}, {}
+    for path, name in names.items():
+        try:
+            if (found := _find(claims, path)) is not None:
+                known[name] = convert(found, path)
+        except UnknownValue as error:
+            unknown[name] = f'claim "{path}" cannot be read: {error}'
+    return MappedClaims(known, unknown)
+
+
 def _find(claims: Claims, path: str) -> Any:
-    """A claim by name, or by a pointer like ``/a/b`` (RFC 6901) within nested claims."""
-    if not path.startswith("/"):
-        return claims.get(path)
+    """A claim by name, or by a pointer like ``/a/0/b`` (RFC 6901). None if it is absent or null.
+
+    Raises ``UnknownValue`` if the claims have another shape than the pointer expects. In Consul, such a claim is absent. Then the selector
+    ``value.first != guest`` for ``/groups/0`` admits a token with ``"groups": "guest"``.
+    """
+    parts = [part.replace("~1", "/").replace("~0", "~") for part in path[1:].split("/")] if path.startswith("/") else [path]
+    elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0, section 5.6.2; Entra ID uses it for long lists of groups
+    if claims.get(parts[0]) is None and isinstance(elsewhere, dict) and parts[0] in elsewhere:
+        raise UnknownValue("the token only names another source for it")
     found: Any = claims
-    for part in path[1:].split("/"):
-        if not isinstance(found, dict):
-            return None
-        found = found.get(part.replace("~1", "/").replace("~0", "~"))
+    for part in parts:
+        match found:
+            case None:
+                break
+            case dict():
+                found = found.get(part)
+            case list() if _INDEX.fullmatch(part):
+                found = found[int(part)] if int(part) < len(found) else None
+            case list():
+                raise UnknownValue(f'"{part}" is no index of a list')
+            case _:
+                raise UnknownValue(f'"{part}" is looked for in a single value')
     return found
 
 
@@ -134,10 +171,10 @@ def _text(value: Any, claim: str) -> str:
 
 
 def _texts(value: Any, claim: str) -> tuple[str, ...]:
-    """A single value counts as a list of one."""
+    """A single value counts as a list of one. Empty texts are left out, as in Consul."""
     if isinstance(value, dict):
         raise PermissionDenied(f'"{claim}" list claim could not be converted to string list')
     values = value if isinstance(value, list) else [value]
     if any(isinstance(each, dict | list) or each is None for each in values):
         raise PermissionDenied(f'a value in "{claim}" list claim could not be parsed as string')
-    return tuple(_text(each, claim) for each in values)
+    return tuple(_text(each, claim) for each in values if each != "")

@@ -10,11 +10,25 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import jwt
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from .credentials import CURVE, certificate
 
 HOST = "127.45.1.1"
+ELSEWHERE = "127.45.257"
+"""The same address in a form that the C library reads without a look-up. To rostra it is a name, which can lead to another machine.
+Not for Consul, which would ask DNS."""
+KEY_SET = "application/jwk-set+json"
+
+
+def key_set(**keys: Any) -> tuple[int, Any]:
+    """A page with public keys by ID."""
+    return 200, {"keys": [{**jwt.algorithms.ECAlgorithm.to_jwk(key.public_key(), as_dict=True), "kid": name} for name, key in keys.items()]}
+
+
+def redirect(location: str, status: int = 302) -> bytes:
+    return f"HTTP/1.1 {status} x\r\nLocation: {location}\r\nContent-Length: 0\r\n\r\n".encode()
 
 
 class Provider:
@@ -22,11 +36,16 @@ class Provider:
 
     def __init__(self) -> None:
         self.pages: dict[str, tuple[int, Any] | bytes] = {}
+        self.types: dict[str, str] = {}
+        """The media type that a request for a path must accept by name, as Kubernetes demands it."""
         self.requests: list[tuple[str, str, bytes]] = []
         """Method, path and body."""
         self.heads: list[str] = []
         self.asked = asyncio.Event()
         """Set by each request."""
+        self.release = asyncio.Event()
+        """Answers wait while it is cleared."""
+        self.release.set()
         self.url = ""
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -36,10 +55,17 @@ class Provider:
         self.requests.append((method, path, await reader.readexactly(length)))
         self.heads.append(head)
         self.asked.set()
+        await self.release.wait()
         page = self.pages.get(path, (404, "not found"))
+        accepted = next((line for line in head.lower().split("\r\n") if line.startswith("accept:")), None)
+        if accepted is not None and self.types.get(path, "") not in accepted:
+            page = (406, "")
         if isinstance(page, tuple):
             body = json.dumps(page[1]).encode()
-            page = b"HTTP/1.1 %d x\r\nContent-Length: %d\r\nLocation: /elsewhere\r\n\r\n" % (page[0], len(body)) + body
+            page = (
+                b"HTTP/1.1 %d x\r\nContent-Length: %d\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n" % (page[0], len(body))
+                + body
+            )
         writer.write(page)
         if not page:
             await reader.read()  # until the client has waited long enough; Python closes a connection that nobody holds

@@ -8,7 +8,7 @@ from rostra.catalog.access_tables import AccessTables, access_key
 from rostra.catalog.journal import Journal
 from rostra.catalog.logins.bindings import Binder
 from rostra.errors import PermissionDenied
-from rostra.filters.logins import Identity
+from rostra.filters.logins import Identity, MappedClaims
 from rostra.model.access import BindingRule, Link, NodeIdentity, Role, ServiceIdentity, TemplatedPolicy, Token
 
 BOB: Identity = {"value": {"user": "Bob"}, "list": {"groups": ("ops",)}}
@@ -39,6 +39,13 @@ def test_only_rules_with_a_matching_selector_count() -> None:
 def test_a_templated_policy_gets_a_computed_name() -> None:
     token = bound(("templated-policy", "builtin/service", "", "${value.user}"), ("templated-policy", "builtin/dns"))
     assert token.templated_policies == (TemplatedPolicy("builtin/service", "bob"), TemplatedPolicy("builtin/dns"))
+
+
+def test_no_name_is_computed_from_a_claim_that_cannot_be_read() -> None:
+    identity = {"value": MappedClaims({}, {"user": "it is odd"})}
+    for kind in ("service", "node", "role", "policy"):
+        with pytest.raises(PermissionDenied, match=r"cannot compute the bind name ops\$\{value.user\}: it is odd"):
+            bound((kind, "ops${value.user}"), identity=identity)
 
 
 def test_a_login_without_rights_or_with_an_impossible_name_is_refused() -> None:

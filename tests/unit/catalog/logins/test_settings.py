@@ -21,7 +21,7 @@ from rostra.model.access_rules import check_access_record, config_of
         ({"ClaimMappings": {"a": "x", "b": "x"}}, 'ClaimMappings contains multiple mappings for key "x"'),
         ({"ClaimMappings": 5}, "'ClaimMappings' expected a map, got 'float64'"),
         ({"ClockSkewLeeway": "soon"}, "ClockSkewLeeway is no duration"),
-        ({"JWKSURL": "http://example.com/keys"}, "error checking JWKSURL: http://example.com/keys is not encrypted: use https"),
+        ({"JWKSURL": "example.com/keys"}, "error checking JWKSURL: the URL must begin with https:// or http://"),
         ({"BoundIssuer": 5}, "'BoundIssuer' expected type 'string', got 'float64'"),
     ],
 )
@@ -44,6 +44,22 @@ def test_leeways_are_nanoseconds_or_text() -> None:
     assert (settings.clock_skew_s, settings.expiration_leeway_s, settings.not_before_leeway_s) == (5, 10, 0)
 
 
+@pytest.mark.parametrize("host", ["localhost", "LocalHost.:4646", "127.0.0.5", "[::1]"])
+def test_plain_http_on_this_machine_is_not_exposed(host: str) -> None:
+    assert not check_url(f"http://{host}").is_exposed
+
+
+@pytest.mark.parametrize("host", ["example.com", "localhost.example.com", "127.0.0.1.example.com", "192.0.2.1", "[2001:db8::1]"])
+def test_the_credentials_for_kubernetes_never_leave_the_machine_without_encryption(host: str) -> None:
+    with pytest.raises(BadRequest, match=r"error checking Host: .* is not encrypted"):
+        read_kubernetes_settings({"Host": f"http://{host}"})
+
+
+def test_a_password_in_a_url_is_not_repeated() -> None:
+    with pytest.raises(BadRequest, match=r"^the URL has a user or a fragment$"):
+        check_url("https://user:password@example.com")
+
+
 def test_a_host_without_a_scheme_is_asked_by_https() -> None:
     assert read_kubernetes_settings({"Host": "kubernetes.default.svc:6443/"}).host == "https://kubernetes.default.svc:6443"
 
@@ -57,7 +73,7 @@ def test_a_host_without_a_scheme_is_asked_by_https() -> None:
         ("http://[::1]:8080", Target("::1", 8080, "/", False), "[::1]:8080"),
     ],
 )
-def test_a_url_is_https_or_leads_to_this_machine(url: str, target: Target, authority: str) -> None:
+def test_a_url_is_split_into_its_parts(url: str, target: Target, authority: str) -> None:
     assert check_url(url) == target
     assert target.authority == authority
 
@@ -65,7 +81,7 @@ def test_a_url_is_https_or_leads_to_this_machine(url: str, target: Target, autho
 @pytest.mark.parametrize(
     "url",
     [
-        "", "example.com", "ftp://example.com", "file:///etc/passwd", "http://example.com", "http://localhost", "http://10.0.0.1",
+        "", "example.com", "ftp://example.com", "file:///etc/passwd", "http://",
         "https://", "https://a b", "https://a\r\nX: y", "https://user@example.com", "https://example.com:99999", "https://example.com/#x",
         "https://[::1", "https://exämple.com", "https://" + "a" * 3000,
     ],

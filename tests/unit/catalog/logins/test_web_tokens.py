@@ -8,6 +8,7 @@ import hmac
 import json
 from typing import Any
 
+import jwt
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,6 +17,7 @@ from rostra.catalog.logins.keys import Key, read_key_set
 from rostra.catalog.logins.settings import JwtSettings
 from rostra.catalog.logins.web_tokens import MAX_LENGTH, check_claims, key_id_of, names_in, read_claims
 from rostra.errors import PermissionDenied
+from rostra.filters.selectors import UnknownValue
 
 from .credentials import CURVE, RSA, pem, signed
 
@@ -82,4 +84,42 @@ def test_claims_of_any_type_are_accepted_or_refused(claims: dict[str, object]) -
         identity = names_in(claims, settings)
     except PermissionDenied:
         return
-    assert all(isinstance(value, str) for value in identity["value"].values())
+    assert all(isinstance(identity["value"][name], str) for name in identity["value"])
+
+
+NESTED = {"g": ["a", {"b": [7]}], "a/b": {"m~n": "escaped", "~1": "once"}, "": {"": "empty"}, "o": {"0": "key"}, "s": "text", "n": None}
+
+
+@pytest.mark.parametrize(
+    ("pointer", "value"),
+    [
+        ("/g/0", "a"), ("/g/1/b/0", "7"), ("/a~1b/m~0n", "escaped"), ("/a~1b/~01", "once"), ("//", "empty"), ("/o/0", "key"),
+        ("/g/2", None), ("/g/2/x", None), ("/absent/0", None), ("/n/0", None), ("g/0", None),
+    ],
+)  # fmt: skip
+def test_a_pointer_follows_objects_and_lists(pointer: str, value: str | None) -> None:
+    identity = names_in(NESTED, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"}))
+    assert identity == ({"value": {}, "list": {}} if value is None else {"value": {"x": value}, "list": {"x": (value,)}})
+
+
+@pytest.mark.parametrize(
+    "pointer", ["/s/0", "/g/0/x", "/g/b", "/g/-", "/g/-1", "/g/00", "/g/+0", "/g/", "/g/" + "9" * 5000, "far", "/far/0"]
+)
+def test_a_claim_that_cannot_be_followed_is_not_absent(pointer: str) -> None:
+    identity = names_in({**NESTED, "_claim_names": {"far": "src1"}}, JwtSettings(claims={pointer: "x"}, list_claims={pointer: "x"}))
+    for part in identity.values():
+        with pytest.raises(UnknownValue, match="cannot be read"):
+            part.get("x")
+
+
+@pytest.mark.parametrize("value", [False, [], {}, ""])
+@pytest.mark.parametrize("name", ["exp", "nbf"])
+def test_an_empty_value_of_another_type_is_no_absent_time(name: str, value: object) -> None:
+    with pytest.raises(PermissionDenied, match=f"{name} is no time"):
+        check_claims({"iat": 1e9, name: value}, JwtSettings(), 1e9)
+
+
+def test_a_key_of_a_set_counts_by_its_public_members_unless_its_private_part_is_published() -> None:
+    public, private = (jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True) for key in (RSA.public_key(), RSA))
+    odd = [{**public, "alg": "none", "kid": None, "use": ""}, {**public, "alg": {}}]
+    assert read_key_set({"keys": [private, {**public, "use": "enc"}, {"kty": []}, *odd]}) == [Key(RSA.public_key())] * 2
