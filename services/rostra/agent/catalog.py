@@ -79,6 +79,7 @@ def _access_settings(assembly: Assembly) -> AccessSettings | None:
         denies_by_default=acl.default_policy == "deny",
         report_only=acl.report_only,
         key_list_policy=acl.key_list_policy,
+        require_https_for_jwks=acl.require_https_for_jwks,
         replica=_replica_settings(assembly),
     )
 

@@ -96,7 +96,9 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
         self._audit = parts.audit
         from rostra.catalog.logins.service import Logins  # its libraries take 9 MB, which only servers with access control need
 
-        self._logins = Logins(parts.driver, parts.identity.datacenter, lambda: clock_ns() / 1e9)
+        self._logins = Logins(
+            parts.driver, parts.identity.datacenter, lambda: clock_ns() / 1e9, requires_https=settings.require_https_for_jwks
+        )
 
     async def resolve(self, secret: str) -> ResolvedToken:
         """The token with that secret. Raises ``PermissionDenied`` if it is unknown or has expired. A secret that is not known here may be

@@ -16,7 +16,7 @@ from rostra.catalog.access_tables import AccessTable, AccessTables
 from rostra.config.durations import format_go_duration
 from rostra.errors import BadRequest, PermissionDenied
 from rostra.filters import compile_filter
-from rostra.filters.logins import LOGIN
+from rostra.filters.logins import LOGIN, LOGIN_BY_TYPE
 from rostra.model.access import (
     RESERVED,
     AccessRecord,
@@ -188,6 +188,8 @@ class AccessWriter:
         method = self._tables.auth_methods.get(rule.auth_method.lower())
         if method is None:
             return rule  # the state machine refuses it
+        if rule.selector:
+            check_selector(rule.selector, method.type)
         known = known_variables(method)
         for field, text in (("BindName", rule.bind_name), ("BindVars", rule.template_variable)):
             for name in variables_in(text):
@@ -213,10 +215,10 @@ def check_link(record_id: str, kind: str) -> None:
         raise BadRequest(f'Error looking up {kind} for id "{record_id}": {error}', field="Policies") from None
 
 
-def check_selector(selector: str) -> None:
+def check_selector(selector: str, method_type: str = "") -> None:
     """Checks the selector of a binding rule."""
     try:
-        compile_filter(selector, LOGIN)
+        compile_filter(selector, LOGIN_BY_TYPE.get(method_type, LOGIN))
     except BadRequest as error:
         reason = str(error).removeprefix("Failed to create boolean expression evaluator: ")
         raise BadRequest(f"invalid Binding Rule: Selector is invalid: {reason}", field="Selector") from None
