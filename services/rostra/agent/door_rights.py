@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Final
 
 from grpc import aio
@@ -13,6 +15,7 @@ from rostra.access.levels import Resource
 from rostra.access.questions import Question
 from rostra.agent.assembly import Assembly
 from rostra.agent.in_turn import ask_in_turn
+from rostra.durable import replace_file
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
 from rostra.model.members import MemberStatus
 from rostra.model.servers import is_server, server_address
@@ -24,6 +27,8 @@ from rostra.v1 import acl_replication_pb2, acl_replication_pb2_grpc
 log = logging.getLogger("rostra.agent")
 
 LOOK_S: Final = 1.0
+NOTE: Final = "catalog-has-acl"
+"""A file in the data folder, so that the process is not open between its start and the first answer of its catalog."""
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
@@ -38,6 +43,9 @@ class DoorRights:
         wiring = assembly.wiring
         self.is_on = self._acl.enabled
         self.may_change = not self.is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
+        self._note = assembly.path / NOTE if assembly.path is not None else None
+        if self.may_change and self._note is not None:
+            self.is_on = self._note.exists()
 
     async def start(self) -> None:
         if self.may_change:
@@ -92,11 +100,18 @@ class DoorRights:
         try:
             await answer_of(stub.GetAclReplication(acl_replication_pb2.GetAclReplicationRequest(), timeout=LOOK_S))
         except Unsupported:
-            self.is_on = False
+            await self._switch(is_on=False)
         except RostraError:
             pass
         else:
-            if not self.is_on:
-                log.warning("the catalog has access control, and this process lacks the acl block: add it, or the server port is open "
-                            "after each start until the catalog answers")  # fmt: skip
-            self.is_on = True
+            await self._switch(is_on=True)
+
+    async def _switch(self, *, is_on: bool) -> None:
+        if is_on == self.is_on:
+            return
+        self.is_on = is_on
+        if self._note is not None:
+            with contextlib.suppress(OSError):  # on a full disk, only the next start is less safe
+                await asyncio.to_thread(partial(replace_file, self._note, b"") if is_on else self._note.unlink)
+        if is_on:
+            log.warning("the catalog has access control, and this process lacks the acl block")

@@ -269,6 +269,10 @@ def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_do
         processes[1].kill()
         assert call(address, f"{CONSENSUS}Propose") == REFUSED
         assert call(address, f"{CONSENSUS}GetConfiguration") == "UNAVAILABLE"
+        processes[0].kill()
+        processes.append(Running(prepared_rostra(), tmp_path / "again", [*shared, "-roles=consensus"]))
+        eventually(lambda: call(address, f"{CONSENSUS}GetStatus") == "OK", 30, "consensus runs again")
+        assert call(address, f"{CONSENSUS}Propose") == REFUSED
     finally:
         for process in processes:
             process.kill()
