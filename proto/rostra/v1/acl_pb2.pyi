@@ -581,6 +581,58 @@ class BootstrapAclResponse(_message.Message):
 Global___BootstrapAclResponse: _TypeAlias = BootstrapAclResponse  # noqa: Y015
 
 @_typing.final
+class BootstrapAclWithSecretRequest(_message.Message):
+    """BootstrapAclWithSecretRequest asks for the first management token, with a given secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    SECRET_ID_FIELD_NUMBER: _builtins.int
+    secret_id: _builtins.str
+    """The secret: a UUID that no token has as its secret or accessor ID."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        secret_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "secret_id", b"secret_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BootstrapAclWithSecretRequest: _TypeAlias = BootstrapAclWithSecretRequest  # noqa: Y015
+
+@_typing.final
+class BootstrapAclWithSecretResponse(_message.Message):
+    """BootstrapAclWithSecretResponse has the first management token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def token(self) -> Global___AclToken:
+        """The token with its secret."""
+
+    def __init__(
+        self,
+        *,
+        token: Global___AclToken | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BootstrapAclWithSecretResponse: _TypeAlias = BootstrapAclWithSecretResponse  # noqa: Y015
+
+@_typing.final
 class ResolveAclTokenRequest(_message.Message):
     """ResolveAclTokenRequest asks what a secret stands for."""
 

@@ -40,6 +40,11 @@ class AclServiceStub:
                 request_serializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclResponse.FromString,
                 _registered_method=True)
+        self.BootstrapAclWithSecret = channel.unary_unary(
+                '/rostra.v1.AclService/BootstrapAclWithSecret',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretResponse.FromString,
+                _registered_method=True)
         self.ResolveAclToken = channel.unary_unary(
                 '/rostra.v1.AclService/ResolveAclToken',
                 request_serializer=rostra_dot_v1_dot_acl__pb2.ResolveAclTokenRequest.SerializeToString,
@@ -94,6 +99,14 @@ class AclServiceServicer:
     def BootstrapAcl(self, request, context):
         """BootstrapAcl makes the first management token. It works once; afterwards it fails with PERMISSION_DENIED, and the text has the reset
         index that the file acl-bootstrap-reset on the leader must have to permit it again.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BootstrapAclWithSecret(self, request, context):
+        """BootstrapAclWithSecret is BootstrapAcl with a secret that the caller chooses. Servers before version 0.3 fail with UNIMPLEMENTED, and
+        the bootstrap is not used up.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -172,6 +185,11 @@ def add_AclServiceServicer_to_server(servicer, server):
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclResponse.SerializeToString,
             ),
+            'BootstrapAclWithSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.BootstrapAclWithSecret,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretResponse.SerializeToString,
+            ),
             'ResolveAclToken': grpc.unary_unary_rpc_method_handler(
                     servicer.ResolveAclToken,
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.ResolveAclTokenRequest.FromString,
@@ -246,6 +264,33 @@ class AclService:
             '/rostra.v1.AclService/BootstrapAcl',
             rostra_dot_v1_dot_acl__pb2.BootstrapAclRequest.SerializeToString,
             rostra_dot_v1_dot_acl__pb2.BootstrapAclResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BootstrapAclWithSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/BootstrapAclWithSecret',
+            rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.BootstrapAclWithSecretResponse.FromString,
             options,
             channel_credentials,
             insecure,

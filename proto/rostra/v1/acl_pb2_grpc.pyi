@@ -37,6 +37,10 @@ class AclServiceStub:
     """BootstrapAcl makes the first management token. It works once; afterwards it fails with PERMISSION_DENIED, and the text has the reset
     index that the file acl-bootstrap-reset on the leader must have to permit it again.
     """
+    BootstrapAclWithSecret: _grpc.UnaryUnaryMultiCallable[_acl_pb2.BootstrapAclWithSecretRequest, _acl_pb2.BootstrapAclWithSecretResponse]
+    """BootstrapAclWithSecret is BootstrapAcl with a secret that the caller chooses. Servers before version 0.3 fail with UNIMPLEMENTED, and
+    the bootstrap is not used up.
+    """
     ResolveAclToken: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ResolveAclTokenRequest, _acl_pb2.ResolveAclTokenResponse]
     """ResolveAclToken finds a token by its secret, with the policies and roles that it links to. An unknown or expired secret fails with
     PERMISSION_DENIED.
@@ -68,6 +72,10 @@ class AclServiceAsyncStub(AclServiceStub):
     BootstrapAcl: _aio.UnaryUnaryMultiCallable[_acl_pb2.BootstrapAclRequest, _acl_pb2.BootstrapAclResponse]  # type: ignore[assignment]
     """BootstrapAcl makes the first management token. It works once; afterwards it fails with PERMISSION_DENIED, and the text has the reset
     index that the file acl-bootstrap-reset on the leader must have to permit it again.
+    """
+    BootstrapAclWithSecret: _aio.UnaryUnaryMultiCallable[_acl_pb2.BootstrapAclWithSecretRequest, _acl_pb2.BootstrapAclWithSecretResponse]  # type: ignore[assignment]
+    """BootstrapAclWithSecret is BootstrapAcl with a secret that the caller chooses. Servers before version 0.3 fail with UNIMPLEMENTED, and
+    the bootstrap is not used up.
     """
     ResolveAclToken: _aio.UnaryUnaryMultiCallable[_acl_pb2.ResolveAclTokenRequest, _acl_pb2.ResolveAclTokenResponse]  # type: ignore[assignment]
     """ResolveAclToken finds a token by its secret, with the policies and roles that it links to. An unknown or expired secret fails with
@@ -103,6 +111,16 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_acl_pb2.BootstrapAclResponse, _abc.Awaitable[_acl_pb2.BootstrapAclResponse]]:
         """BootstrapAcl makes the first management token. It works once; afterwards it fails with PERMISSION_DENIED, and the text has the reset
         index that the file acl-bootstrap-reset on the leader must have to permit it again.
+        """
+
+    @_abc_1.abstractmethod
+    def BootstrapAclWithSecret(
+        self,
+        request: _acl_pb2.BootstrapAclWithSecretRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.BootstrapAclWithSecretResponse, _abc.Awaitable[_acl_pb2.BootstrapAclWithSecretResponse]]:
+        """BootstrapAclWithSecret is BootstrapAcl with a secret that the caller chooses. Servers before version 0.3 fail with UNIMPLEMENTED, and
+        the bootstrap is not used up.
         """
 
     @_abc_1.abstractmethod

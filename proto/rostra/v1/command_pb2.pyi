@@ -749,8 +749,11 @@ class RememberedResult(_message.Message):
 
     REQUEST_ID_FIELD_NUMBER: _builtins.int
     RESULT_FIELD_NUMBER: _builtins.int
+    SUBJECT_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
     """ID of the request."""
+    subject: _builtins.bytes
+    """Digest of what the request did to which records. Empty: unknown, as in snapshots before version 0.3."""
     @_builtins.property
     def result(self) -> Global___CommandResult:
         """Its first result."""
@@ -760,10 +763,11 @@ class RememberedResult(_message.Message):
         *,
         request_id: _builtins.bytes = ...,
         result: Global___CommandResult | None = ...,
+        subject: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "result", b"result"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["request_id", b"request_id", "result", b"result", "subject", b"subject"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,6 +40,10 @@ class Caller:
         """Whether ``level`` is granted on every name that begins with ``prefix``."""
         return self.permissions[resource].allows_all(prefix, level)
 
+    def allows_any(self, resource: Resource, level: Level) -> bool:
+        """Whether ``level`` is granted on at least one name."""
+        return self.permissions[resource].highest().level >= level
+
     def require(self, resource: Resource, level: Level, name: str = "") -> None:
         """Raises ``PermissionDenied`` if ``level`` is not granted on this name."""
         if not self.allows(resource, level, name):
@@ -54,10 +58,10 @@ class Caller:
         """Names what may be read of these resources. Callers with the same one may share an answer."""
         return self.permissions.visible_set(*resources)
 
-    def refusal(self, resource: Resource, level: Level, name: str = "") -> str:
-        """The text of an error. Clients match its first two words."""
-        shown = name[:MAX_SHOWN].encode(errors="replace").decode()  # a key need not be text
-        on = "" if resource in WHOLE else f" on {json.dumps(shown, ensure_ascii=False)}"
+    def refusal(self, resource: Resource, level: Level, name: str | None = "") -> str:
+        """The text of an error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
+        shown = (name or "")[:MAX_SHOWN].encode(errors="replace").decode()  # a key need not be text
+        on = "" if resource in WHOLE or name is None else f" on {json.dumps(shown, ensure_ascii=False)}"
         return f"Permission denied: token with AccessorID '{self.accessor_id}' lacks permission '{resource}:{level.word}'{on}"
 
 
@@ -81,6 +85,9 @@ class ReportingCaller(Caller):
         if not super().allows_all(resource, level, prefix):
             self._report(self.refusal(resource, level, prefix))
         return True
+
+    def allows_any(self, resource: Resource, level: Level) -> bool:
+        return resource is not Resource.ACL or super().allows_any(resource, level)
 
     def visible_set(self, *resources: Resource) -> str:
         return unrestricted().visible_set(*resources)

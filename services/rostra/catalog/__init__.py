@@ -15,9 +15,12 @@ Doors and the path of a write:
                         ``session_renewals`` keeps them alive
 ``queries_servicer``    QueryService; ``query_execution`` finds the instances, here or in another datacenter, with ``query_results``
 ``console_servicer``    ConsoleService; the calculations are in ``console``
-``access_servicer``     AclService; ``access_writes`` makes a command from a client's record; ``logins`` verifies credentials
+``access_servicer``     AclService; ``access_writes`` makes a command from a client's record; ``logins`` verifies credentials;
+                        ``first_token`` is the bootstrap
 ``parts``               what the servicers share
 ``write_service``       writes of clients: ``access_control`` finds who a request acts for, ``command_rights`` says what a command needs
+``idle_commands``       answers commands that need no right and would change nothing, without the log; pure
+``request_ids``         what a request ID may find, and what is made of it; pure
 ``token_topics``        publishes what tokens may do
 ``audit_log``           records the writes of clients: ``audit`` makes the lines, pure, and ``audit_file`` stores them
 ``duplicate_ids``       refuses a registration that takes the node ID of a living node, before it is in the log

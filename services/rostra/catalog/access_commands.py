@@ -119,17 +119,25 @@ def begin_access(store: Store, moment: Moment, command: BeginAccess) -> None:
     """Creates the built-in records, and a management token if the command may."""
     access, token = store.access, command.token
     bootstrap = access.bootstraps.get(ONLY)
-    if token is not None and not command.configured and bootstrap is not None and command.reset_index != bootstrap.modify_index:
-        if command.reset_index:
-            wrong = f"specified {command.reset_index}, reset index: {bootstrap.modify_index}"
-            raise BadRequest(f"Invalid bootstrap reset index ({wrong})", field="reset_index")
-        raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {bootstrap.modify_index})")
+    if token is not None and not command.configured:
+        check_bootstrap(store, command.reset_index)
     create_built_in(store, moment)
     if token is None or (command.configured and access.tokens.find(digest(token.secret_id)) is not None):
         return
     token = replace(_new_token(store, token), policies=(Link(MANAGEMENT_POLICY),), create_time_ns=moment.time_ns)
     access.tokens.set(access_key(token), _at(moment, token, None))
     access.bootstraps.set(ONLY, _at(moment, Bootstrap(token.accessor_id), bootstrap))
+
+
+def check_bootstrap(store: Store, reset_index: int) -> None:
+    """Raises an error if the bootstrap is used up, and ``reset_index`` does not permit another one."""
+    bootstrap = store.access.bootstraps.get(ONLY)
+    if bootstrap is None or reset_index == bootstrap.modify_index:
+        return
+    if reset_index:
+        wrong = f"specified {reset_index}, reset index: {bootstrap.modify_index}"
+        raise BadRequest(f"Invalid bootstrap reset index ({wrong})", field="reset_index")
+    raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {bootstrap.modify_index})")
 
 
 def create_built_in(store: Store, moment: Moment) -> None:

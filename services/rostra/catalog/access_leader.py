@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.access_control import AccessSettings
+from rostra.catalog.first_token import check_first_token
 from rostra.catalog.parts import CatalogParts
 from rostra.errors import RostraError
 from rostra.model.access import MANAGEMENT_POLICY, BeginAccess, ExpireTokens, Token, digest
@@ -39,8 +40,11 @@ class AccessLeader:
         self._last_problem = ""
 
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
-        """Creates the first management token, or another one if the reset file permits it. Then removes the file."""
+        """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
+        fresh: what it refuses is not proposed."""
         reset_index = await asyncio.to_thread(self._read_reset_file)
+        if request_id not in self._driver.state.results:
+            check_first_token(self._driver.state.store, token, reset_index)
         await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
         if not reset_index or self._settings.reset_file is None:
             return

@@ -27,10 +27,12 @@ from rostra.catalog.access_tables import AccessTables, access_key, kind_of
 from rostra.catalog.access_writes import AccessWriter
 from rostra.catalog.audit import Change
 from rostra.catalog.datacenters import in_any_datacenter
+from rostra.catalog.first_token import REPEAT_NS, check_secret, made_token
 from rostra.catalog.leader_channel import LeaderChannel
 from rostra.catalog.parts import CatalogParts
-from rostra.catalog.primary import PrimaryWrites, in_primary
+from rostra.catalog.primary import PrimaryWrites, as_forwarded, in_primary
 from rostra.catalog.read_service import FreshReads, timeout_s
+from rostra.catalog.request_ids import claimed_id
 from rostra.catalog.results import CommandOutcome
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.model.access import (
@@ -111,29 +113,18 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
             raise PermissionDenied(NOT_FOUND)
         return found
 
-    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
     @in_primary(acl_pb2_grpc.AclServiceStub)
     async def BootstrapAcl(self, request: acl_pb2.BootstrapAclRequest, context: Any) -> acl_pb2.BootstrapAclResponse:
-        if not request.header.request_id:
-            request.header.request_id = uuid.uuid4().bytes  # a second attempt must return the token of the first one
+        return acl_pb2.BootstrapAclResponse(token=await self._bootstrap("BootstrapAcl", request, ""))
 
-        async def here() -> acl_pb2.BootstrapAclResponse:
-            wish = Token(_new_id(request.header), str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
-            with self._audit.record(BeginAccess(wish), request.header.request_id) as recording:
-                await self._access_leader.bootstrap(wish, request.header.request_id)
-                recording.outcome = CommandOutcome(self._driver.state.applied_index)
-            made = self._tables.tokens.get(access_key(wish))
-            if made is None:
-                raise Conflict("the token was removed again")
-            return acl_pb2.BootstrapAclResponse(token=token_to_proto(shown(self._tables, made)))
-
-        async def there(channel: aio.Channel) -> acl_pb2.BootstrapAclResponse:
-            answer: acl_pb2.BootstrapAclResponse = await answer_of(
-                acl_pb2_grpc.AclServiceStub(channel).BootstrapAcl(request, timeout=HOLD_S)
-            )
-            return answer
-
-        return await self._leader.ask(here, there, timeout_s(request.header) or HOLD_S)
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def BootstrapAclWithSecret(
+        self, request: acl_pb2.BootstrapAclWithSecretRequest, context: Any
+    ) -> acl_pb2.BootstrapAclWithSecretResponse:
+        check_secret(request.secret_id)
+        return acl_pb2.BootstrapAclWithSecretResponse(token=await self._bootstrap("BootstrapAclWithSecret", request, request.secret_id))
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ResolveAclToken(self, request: acl_pb2.ResolveAclTokenRequest, context: Any) -> acl_pb2.ResolveAclTokenResponse:
@@ -152,7 +143,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
         record = access_record_from_proto(request.record)
         warnings = await self._check(record)
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
-        command = self._writer(request.header).command(record, create=request.create, ttl_ns=request.expiration_ttl_ns)
+        command = self._writer(_new_id(request.header)).command(record, create=request.create, ttl_ns=request.expiration_ttl_ns)
         written = await self._write(command, request.header)
         return acl_pb2.SetAclRecordResponse(record=access_record_to_proto(written), warnings=warnings)
 
@@ -160,7 +151,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
     @in_primary(acl_pb2_grpc.AclServiceStub)
     async def CloneAclToken(self, request: acl_pb2.CloneAclTokenRequest, context: Any) -> acl_pb2.CloneAclTokenResponse:
         await self._require(Level.WRITE, request.header)
-        command = self._writer(request.header).clone(request.accessor_id, request.description)
+        command = self._writer(_new_id(request.header)).clone(request.accessor_id, request.description)
         written = await self._write(command, request.header)
         assert isinstance(written, Token), "a clone is a token"
         return acl_pb2.CloneAclTokenResponse(token=token_to_proto(written))
@@ -198,11 +189,12 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
         )
         return acl_pb2.ListAclRecordsResponse(records=records, meta=meta, next=next_page)
 
-    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
     async def LoginAcl(self, request: acl_pb2.LoginAclRequest, context: Any) -> acl_pb2.LoginAclResponse:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         method, links = await self._logins.verify(request.auth_method, request.bearer_token, _address_of(context))
-        written = await self._write(self._writer(request.header).login(links, method, request.meta), request.header)
+        accessor_id = claimed_id(request.header.request_id or uuid.uuid4().bytes, "login", request.auth_method, request.bearer_token)
+        written = await self._write(self._writer(accessor_id).login(links, method, request.meta), request.header)
         assert isinstance(written, Token), "a login makes a token"
         return acl_pb2.LoginAclResponse(token=token_to_proto(written))
 
@@ -260,8 +252,33 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
             case _:
                 return ()
 
-    def _writer(self, header: common_pb2.RequestHeader) -> AccessWriter:
-        return AccessWriter(self._tables, self._clock_ns(), lambda: _new_id(header), lambda: str(uuid.uuid4()))
+    async def _bootstrap(self, method: str, request: Any, secret: str) -> acl_pb2.AclToken:
+        """Makes the first token on the leader, which has the reset file. An empty ``secret``: a random one."""
+        header = request.header
+        header.request_id = header.request_id or uuid.uuid4().bytes  # a second attempt must return the token of the first one
+        wish = Token(str(claimed_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
+
+        async def answer(*, is_repeated: bool) -> acl_pb2.AclToken:
+            with self._audit.record(BeginAccess(wish), header.request_id) as recording:
+                if not is_repeated:
+                    await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+                    await self._access_leader.bootstrap(wish, header.request_id)
+                made = made_token(self._driver.state.store, wish, self._clock_ns() - REPEAT_NS if is_repeated else 0)
+                recording.outcome = CommandOutcome(made.create_index)
+            return token_to_proto(shown(self._tables, made))
+
+        async def there(channel: aio.Channel) -> acl_pb2.AclToken:
+            call = getattr(acl_pb2_grpc.AclServiceStub(channel), method)
+            token: acl_pb2.AclToken = (await answer_of(call(request, timeout=HOLD_S))).token
+            return token
+
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+        if header.request_id in self._driver.state.results:  # a leader of version 0.2 would return any token that this ID has made
+            return await answer(is_repeated=True)
+        return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header) or HOLD_S)
+
+    def _writer(self, new_id: uuid.UUID) -> AccessWriter:
+        return AccessWriter(self._tables, self._clock_ns(), lambda: str(new_id), lambda: str(uuid.uuid4()))
 
     async def _propose(self, command: AccessCommand, header: common_pb2.RequestHeader) -> int:
         with self._audit.record(command, header.request_id) as recording:
@@ -283,9 +300,9 @@ def _visible(record: AccessRecord, caller: Caller) -> AccessRecord:
     return record if caller.allows(Resource.ACL, Level.WRITE) else without_secrets(record)
 
 
-def _new_id(header: common_pb2.RequestHeader) -> str:
-    """The ID of a new record. A repeated request gets the same one."""
-    return str(uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4())
+def _new_id(header: common_pb2.RequestHeader) -> uuid.UUID:
+    """The ID of a new record. A repeated request gets the same one. Only for callers with acl:write, who may read every record."""
+    return uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4()
 
 
 def _address_of(context: Any) -> str:

@@ -13,6 +13,7 @@ from typing import Any, Final
 from msgspec import Struct, json
 
 from rostra.catalog.access_tables import kind_of
+from rostra.catalog.request_ids import shown_id
 from rostra.catalog.results import CommandOutcome
 from rostra.errors import PermissionDenied, UnknownOutcome
 from rostra.model.access import ANONYMOUS_TOKEN, AuthMethod, BeginAccess, BindingRule, ExpireTokens, RemoveAccess, SetAccess, Token
@@ -24,6 +25,8 @@ from rostra.model.sessions import CreateSession, DestroySession
 
 MAX_REASON: Final = 1024
 """Most characters of the reason why a write failed."""
+SHOWN_QUERY_ID: Final = 8
+"""Characters shown of the ID of a query without a name. The whole ID is the right to use and change the query."""
 UNKNOWN_TOKEN: Final = "unknown"  # noqa: S105 (no secret)
 """In place of the accessor ID, if the token does not exist or has expired."""
 
@@ -80,7 +83,8 @@ def changes(command: Command) -> Iterator[Change]:
         case AutopilotChange():
             yield Change("set", "autopilot configuration")
         case SetQuery(query, create):
-            yield Change("create" if create else "set", "prepared query", query.name, query.id)
+            query_id = query.id if query.name or query.is_template else query.id[:SHOWN_QUERY_ID]
+            yield Change("create" if create else "set", "prepared query", query.name, query_id)
         case RemoveQuery(query_id):
             yield Change("delete", "prepared query", id=query_id)
         case RestorePart():
@@ -104,7 +108,7 @@ def encode_line(
     if writer.agent:
         request["agent_addr"] = writer.agent
     payload = {
-        "id": request_id.hex(),
+        "id": shown_id(request_id),
         "version": "1",
         "type": "WriteEvent",
         "timestamp": _time(began_ns),

@@ -14,7 +14,8 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from rostra.catalog.read_rounds import NO_CONSENSUS
-from rostra.catalog.results import CommandOutcome
+from rostra.catalog.request_ids import subject_of
+from rostra.catalog.results import CommandOutcome, Results, reused_id
 from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, NotServed, RostraError, UnknownOutcome
 from rostra.model.catalog import Command
 from rostra.model.commands import EncodedCommand, check_command, encode_command
@@ -57,12 +58,14 @@ class Waiter:
 
 
 class _Write:
-    """A pending write. ``uncertain``: a proposal may be in the log, but is not applied here yet."""
+    """A pending write. ``uncertain``: a proposal may be in the log, but is not applied here yet. ``is_named``: the caller chose the
+    request ID, so another request may have it too."""
 
-    __slots__ = ("deadline", "encoded", "only_in_term", "request_id", "sent", "sequence", "uncertain", "waiters")
+    __slots__ = ("deadline", "encoded", "is_named", "only_in_term", "request_id", "sent", "sequence", "uncertain", "waiters")
 
-    def __init__(self, request_id: bytes, encoded: EncodedCommand, deadline: float, only_in_term: int) -> None:
-        self.request_id = request_id
+    def __init__(self, encoded: EncodedCommand, deadline: float, only_in_term: int, is_named: bool) -> None:
+        self.request_id = encoded.request_id
+        self.is_named = is_named
         self.encoded = encoded
         self.deadline = deadline
         self.only_in_term = only_in_term
@@ -75,14 +78,14 @@ class _Write:
 class CommandWriter:
     """The pending writes of this catalog.
 
-    ``known`` returns the remembered outcome of a request ID. ``patience_s`` returns how long to wait for a leader, given the hold time.
+    ``results`` returns the remembered outcomes. ``patience_s`` returns how long to wait for a leader, given the hold time.
     ``admit`` raises an error for a command that must not be proposed. ``commit_at_once`` applies commands within the call and returns
     their outcomes, or nothing if that is not possible."""
 
     def __init__(
         self,
         consensus: ConsensusClient,
-        known: Callable[[bytes], CommandOutcome | None],
+        results: Callable[[], Results],
         patience_s: Callable[[float], float],
         *,
         hold_s: float,
@@ -97,7 +100,7 @@ class CommandWriter:
         self._gathers = False
         """Whether writes wait for the next turn of the event loop, which commits them together. The first write of a turn does not wait,
         unless the turn before had several."""
-        self._known = known
+        self._results = results
         self._patience_s = patience_s
         self._hold_s = hold_s
         self._rng = rng
@@ -180,10 +183,10 @@ class CommandWriter:
         timeout_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
         if self._patience_s(self._hold_s) <= 0:
             raise self._not_done()
-        request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
-        known = self._known(request_id)
+        is_named, request_id = bool(request_id), request_id or secrets.token_bytes(REQUEST_ID_BYTES)
+        known = self._results().get(request_id)
         if known is not None:
-            tell(known)
+            tell(self._results().as_told(request_id, _subject_in_log(command), known))
             return None
         deadline = asyncio.get_running_loop().time() + timeout_s
         write = self._writes.get(request_id)
@@ -194,7 +197,9 @@ class CommandWriter:
                 asyncio.get_running_loop().call_soon(self._begin_turn)
                 tell(outcomes[0])
                 return None
-            write = self._add(encoded, deadline, only_in_term)
+            write = self._add(_Write(encoded, deadline, only_in_term, is_named))
+        elif subject_of(write.encoded.command) != _subject_in_log(command):
+            raise reused_id()
         write.deadline = max(write.deadline, deadline)
         waiter = Waiter(write, tell)
         write.waiters[waiter] = None
@@ -217,14 +222,16 @@ class CommandWriter:
         """Completes the write with this request ID. The driver calls it after each applied command."""
         write = self._writes.get(request_id)
         if write is not None:
+            if write.is_named:
+                outcome = self._results().as_told(request_id, subject_of(write.encoded.command), outcome)
             self._decide(write, outcome)
 
     def state_replaced(self) -> None:
         """Completes the writes that a loaded snapshot contains. Their outcomes are among its remembered results."""
         for write in tuple(self._writes.values()):
-            known = self._known(write.request_id)
+            known = self._results().get(write.request_id)
             if known is not None:
-                self._decide(write, known)
+                self.applied(write.request_id, known)
 
     async def run(self) -> None:
         """Runs until cancelled: keeps a stream to consensus open, and proposes all pending writes on it."""
@@ -266,11 +273,11 @@ class CommandWriter:
             raise BadRequest(f"the write takes {len(encoded.data)} bytes; at most {MAX_COMMAND_BYTES} are allowed", field="body")
         return encoded
 
-    def _add(self, encoded: EncodedCommand, deadline: float, only_in_term: int) -> _Write:
+    def _add(self, write: _Write) -> _Write:
         if len(self._writes) >= MAX_PENDING:
             raise Busy(f"{MAX_PENDING} writes are pending")
-        write = self._writes[encoded.request_id] = _Write(encoded.request_id, encoded, deadline, only_in_term)
-        self._by_data[encoded.data] = encoded
+        self._writes[write.request_id] = write
+        self._by_data[write.encoded.data] = write.encoded
         self._enqueue(write)
         return write
 
@@ -410,6 +417,11 @@ class CommandWriter:
             self._by_data.pop(write.encoded.data, None)
             self._queue.pop(write.request_id, None)
             self._by_sequence.pop(write.sequence, None)
+
+
+def _subject_in_log(command: Command) -> bytes:
+    """The subject of the command as every catalog would read it."""
+    return subject_of(encode_command(command, b"").command)
 
 
 def _outcome(applied: CommandOutcome) -> Outcome:

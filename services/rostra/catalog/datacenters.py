@@ -166,9 +166,10 @@ UnaryMethod = Callable[[Any, Any, Any], Awaitable[Any]]
 StreamMethod = Callable[[Any, Any, Any], AsyncIterator[Any]]
 
 
-def in_any_datacenter(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
+def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda request: request) -> Callable[[UnaryMethod], UnaryMethod]:
     """Decorates a unary method of a servicer that has ``datacenters``: forwards requests for another datacenter to a server there.
-    ``stub`` is the generated stub class of the service. The datacenter is in the header of the request."""
+    ``stub`` is the generated stub class of the service. The datacenter is in the header of the request. ``as_forwarded`` returns
+    the request to forward."""
 
     def decorate(method: UnaryMethod) -> UnaryMethod:
         remote = _same_method(stub, method)
@@ -178,7 +179,7 @@ def in_any_datacenter(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return await method(servicer, request, context)
-            return await datacenters.forward(remote, request, datacenter, context.time_remaining())
+            return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining())
 
         return answer
 

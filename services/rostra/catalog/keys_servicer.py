@@ -204,7 +204,8 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
     ) -> keys_pb2.TransactionResult | None:
         """The result of a transaction for which the caller lacks a right, which is counted and recorded; else None."""
-        refusals = find_refusals(transaction, caller, self._driver.state.store)
+        state = self._driver.state
+        refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.repeats(header.request_id, transaction))
         if not refusals:
             return None
         count_refusal("rostra.v1.KeyValueService", method)

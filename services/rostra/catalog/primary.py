@@ -14,6 +14,7 @@ from rostra.catalog.access_tables import AccessTables, access_key, kind_of
 from rostra.catalog.copies import COPIED
 from rostra.catalog.datacenters import Stub, UnaryMethod
 from rostra.catalog.parts import CatalogParts
+from rostra.catalog.request_ids import claimed_id
 from rostra.errors import BadRequest, Conflict
 from rostra.model.access import AccessKind, Policy, Role, Token, change_hash, digest
 from rostra.model.proto_access import access_kind_from_proto, access_record_from_proto, token_from_proto
@@ -43,8 +44,7 @@ class PrimaryWrites:
             raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
         if not self._belongs_there(request, settings):
             return None
-        forwarded = type(request)()
-        forwarded.CopyFrom(request)
+        forwarded = as_forwarded(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
         answer = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s)
         with contextlib.suppress(TimeoutError):
@@ -101,6 +101,17 @@ class PrimaryWrites:
         assert isinstance(written, Policy | Role | Token), "no other records are forwarded"
         copy = self._tables.by_kind[kind_of(written)].get(access_key(written))
         return copy is not None and change_hash(copy) == change_hash(written)
+
+
+def as_forwarded(request: Any) -> Any:
+    """A copy of the request for another datacenter. A bootstrap or login gets another request ID, the same one for each attempt: a server
+    of version 0.2 would return any token that the caller's ID has made."""
+    forwarded = type(request)()
+    forwarded.CopyFrom(request)
+    if (request_id := request.header.request_id) and isinstance(request, acl_pb2.BootstrapAclRequest | acl_pb2.LoginAclRequest):
+        credentials = (request.auth_method, request.bearer_token) if isinstance(request, acl_pb2.LoginAclRequest) else ()
+        forwarded.header.request_id = claimed_id(request_id, "forwarded", *credentials).bytes
+    return forwarded
 
 
 def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:

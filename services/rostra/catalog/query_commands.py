@@ -14,7 +14,16 @@ from rostra.model.queries import SetQuery
 
 
 def set_query(store: Store, moment: Moment, command: SetQuery) -> None:
-    """Creates a query, or replaces its whole definition. Its name must be free and its session must exist."""
+    """Creates a query, or replaces its whole definition."""
+    check_set_query(store, command)
+    key = fold(command.query.id)
+    old = store.queries.get(key)
+    created = moment.index if old is None else old.create_index
+    store.queries.set(key, replace(command.query, id=key, create_index=created, modify_index=moment.index))
+
+
+def check_set_query(store: Store, command: SetQuery) -> None:
+    """Raises the error with which the command is refused. The name must be free and the session must exist."""
     query, key = command.query, fold(command.query.id)
     old = store.queries.get(key)
     if command.create and old is not None:
@@ -28,8 +37,6 @@ def set_query(store: Store, moment: Moment, command: SetQuery) -> None:
         raise Conflict(
             f"name '{query.name}' aliases an existing query name" if query.name else "a query template with an empty name already exists"
         )
-    created = moment.index if old is None else old.create_index
-    store.queries.set(key, replace(query, id=key, create_index=created, modify_index=moment.index))
 
 
 def remove_query(store: Store, query_id: str) -> None:

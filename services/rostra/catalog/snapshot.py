@@ -48,6 +48,7 @@ class Saver:
         self._live, self._gone = state.topics.capture()
         self._autopilot = state.autopilot
         self._results = state.results.capture()
+        self._subjects = state.results.capture_subjects()
         self._staged, self._staged_records = _capture_staging(state.staging)
         self._staged_autopilot = state.staging.autopilot if state.staging is not None else None
 
@@ -84,8 +85,9 @@ class Saver:
         if self._autopilot is not None:
             yield command_pb2.StateFrame(autopilot=autopilot_to_proto(self._autopilot))
         for request_id, outcome in self._results.items():
+            subject = self._subjects.get(request_id, b"")
             yield command_pb2.StateFrame(
-                result=command_pb2.RememberedResult(request_id=request_id, result=outcome_to_proto(outcome)),
+                result=command_pb2.RememberedResult(request_id=request_id, result=outcome_to_proto(outcome), subject=subject),
             )
         if self._staged is not None:
             yield command_pb2.StateFrame(staged=self._staged)
@@ -134,6 +136,7 @@ class Loader:
         self._floor = 0
         self._notes: list[tuple[Topic, int]] = []
         self._results: list[tuple[bytes, CommandOutcome]] = []
+        self._subjects: list[tuple[bytes, bytes]] = []
         self._complete = False
 
     def feed(self, data: bytes) -> None:
@@ -158,7 +161,7 @@ class Loader:
         if not self._complete or not self._reader.is_empty:
             raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
         self._state.topics.load(self._floor, self._notes)
-        self._state.results.load(self._results)
+        self._state.results.load(self._results, self._subjects)
         self._state.changes = Changes(self._state.time_ns)
         return self._state
 
@@ -190,6 +193,8 @@ class Loader:
                 holder.autopilot = autopilot_from_proto(frame.autopilot)
             case "result":
                 self._results.append((frame.result.request_id, outcome_from_proto(frame.result.result)))
+                if frame.result.subject:
+                    self._subjects.append((frame.result.request_id, frame.result.subject))
             case "staged":
                 self._take_staging(frame.staged)
             case "trailer":

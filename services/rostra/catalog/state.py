@@ -10,9 +10,10 @@ then on, and nothing would report it. Therefore:
 - The text of a refusal is part of the state, because outcomes are remembered and go into snapshots. This includes the refusals of
   ``command_from_proto``.
 
-One field is an exception. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
+Two fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
 it after an upgrade. This is safe as long as it is only shown to people: no decision, comparison or size may depend on it. Therefore it is
-not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it.
+not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it. The
+subject of a remembered outcome (``request_ids``) is only in snapshots too. It decides who is told the outcome, never what is applied.
 
 Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions`` and
@@ -34,13 +35,14 @@ from rostra.catalog.key_store import NO_KEYS, KeyChanges
 from rostra.catalog.moment import Moment
 from rostra.catalog.query_commands import remove_query, set_query
 from rostra.catalog.registrations import deregister, register
+from rostra.catalog.request_ids import subject_of
 from rostra.catalog.restore import Staging
 from rostra.catalog.results import CommandOutcome, Results
 from rostra.catalog.session_commands import create_session, end_lost_sessions, end_session
 from rostra.catalog.store import Store, fold
 from rostra.catalog.topic_indexes import TopicIndexes
 from rostra.catalog.topic_types import calculated_index, exists
-from rostra.catalog.transactions import run
+from rostra.catalog.transactions import rolled_back, run
 from rostra.errors import BadRequest, Conflict, RostraError
 from rostra.model.access import BeginAccess, ExpireTokens, RemoveAccess, SetAccess
 from rostra.model.autopilot import AutopilotChange, AutopilotConfiguration
@@ -104,7 +106,7 @@ class CatalogState:
             if isinstance(command, Transaction):
                 result = run(self.store, Moment(index, self.time_ns), command)
                 if result.errors:
-                    raise Conflict(f"the transaction was rolled back: {result.errors[0].message}")
+                    raise rolled_back(result)
             else:
                 self._do(command, Moment(index, self.time_ns))
         except RostraError as error:
@@ -119,7 +121,8 @@ class CatalogState:
             outcome = CommandOutcome(index, None, result)
             if touched:
                 self.topics.changed(index, touched)
-        self.results.remember(request_id, outcome)
+        if request_id:
+            self.results.remember(request_id, outcome, subject_of(command))
         return ApplyResult(outcome, touched, keys)
 
     def refuse(self, index: int, term: int, time_ns: int, error: RostraError, request_id: bytes = b"") -> ApplyResult:
@@ -164,7 +167,7 @@ class CatalogState:
             outcome = CommandOutcome(index, error)
             if self.staging is not None and self.staging.restore_id == part.restore_id:
                 self.staging = None
-        self.results.remember(request_id, outcome)
+        self.results.remember(request_id, outcome, subject_of(part))
         return ApplyResult(outcome, NOTHING_TOUCHED, keys, replaced)
 
     # --- commands ---

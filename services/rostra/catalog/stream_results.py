@@ -74,7 +74,7 @@ class StreamResults:
 
     def end(self, write: StreamWrite, result: catalog_stream_pb2.WriteResult) -> None:
         """Removes a pending write, and queues its result."""
-        del self._under_way[write]
+        self._under_way.pop(write, None)  # a cancelled task may end its write after ``leave``
         self._results.append(result)
         self._changed.set()
         self._has_room.set()

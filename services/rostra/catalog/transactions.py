@@ -57,6 +57,11 @@ def run(store: Store, moment: Moment, transaction: Transaction) -> TransactionRe
     return TransactionResult(errors=tuple(errors)) if errors else TransactionResult(tuple(results))
 
 
+def rolled_back(result: TransactionResult) -> Conflict:
+    """The error of a transaction whose result has errors."""
+    return Conflict(f"the transaction was rolled back: {result.errors[0].message}")
+
+
 class _Room:
     """The bytes that are left in the result."""
 

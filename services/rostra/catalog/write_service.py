@@ -4,12 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from rostra.access.caller import Caller
+from rostra.catalog.audit_log import CLIENT_LEFT
 from rostra.catalog.command_rights import check_command
+from rostra.catalog.command_writer import Tell
+from rostra.catalog.idle_commands import is_idle
 from rostra.catalog.parts import CatalogParts
 from rostra.catalog.read_service import FreshReads, timeout_s
 from rostra.catalog.results import CommandOutcome
+from rostra.catalog.transaction_reads import without_clues
+from rostra.errors import RostraError
 from rostra.model.catalog import Command
+from rostra.model.consistency import Consistency
+from rostra.model.keys import Transaction
 from rostra.role_clients.streams import milliseconds
+from rostra.rpc.time_slices import begin_request
 from rostra.v1 import common_pb2
 from rostra.views.reader import Outcome
 
@@ -27,18 +36,47 @@ class ClientWrites:
     async def write(self, command: Command, header: common_pb2.RequestHeader) -> int:
         """``CommandWriter.write`` for the caller. Raises ``PermissionDenied`` if it may not propose the command."""
         with self._audit.record(command, header.request_id) as recording:
-            # A repeated write has its outcome already. What it removed is gone, so it could not be judged again.
-            if self._access.is_on and not (header.request_id and self._driver.state.results.get(header.request_id)):
-                await self.check(command, header)
-            index = await self._writes.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
+            index = await self._write(command, await self._reads.caller(header), header.request_id, timeout_s(header))
             recording.outcome = CommandOutcome(index)
         return index
+
+    def admit(self, command: Command, caller: Caller, request_id: bytes) -> Command | None:
+        """The command to propose for the caller; None if no right covers it, which only ``answer`` can handle. Raises
+        ``PermissionDenied``, also if the request is a repeated one: its ID is no right."""
+        state = self._driver.state
+        is_covered = check_command(command, caller, state.store, is_repeated=state.results.repeats(request_id, command))
+        return _discreet(command, caller) if is_covered else None
+
+    async def answer(self, command: Command, caller: Caller, request_id: bytes, timeout_s: float | None, tell: Tell) -> None:
+        """Does a write of a stream that ``admit`` has left open. Calls ``tell`` once, also if it is cancelled."""
+        outcome = CLIENT_LEFT
+        try:
+            await self._reads.wait(Consistency.DEFAULT, timeout_s)
+            await begin_request()  # thousands of transactions may have waited for the same barrier
+            outcome = CommandOutcome(await self._write(command, caller, request_id, timeout_s))
+        except RostraError as error:
+            outcome = CommandOutcome(0, error)
+        finally:
+            tell(outcome)
 
     async def check(self, command: Command, header: common_pb2.RequestHeader) -> None:
         """Raises ``PermissionDenied`` if the caller may not propose the command."""
         if self._access.is_on:
             caller = await self._reads.caller(header)
             check_command(command, caller, self._driver.state.store)
+
+    async def _write(self, command: Command, caller: Caller, request_id: bytes, timeout_s: float | None) -> int:
+        """The state must be fresh: a record that is not here yet would need no right."""
+        admitted, state = self.admit(command, caller, request_id), self._driver.state
+        if admitted is None:
+            admitted = _discreet(command, caller)
+            if request_id not in state.results and is_idle(admitted, state):
+                return state.applied_index
+        return await self._writes.write(admitted, request_id=request_id, timeout_s=timeout_s)
+
+
+def _discreet(command: Command, caller: Caller) -> Command:
+    return without_clues(command, caller) if isinstance(command, Transaction) else command
 
 
 class NearWriter:

@@ -26,7 +26,7 @@ _NAMES: Final[Mapping[Operation, Mapping[str, str]]] = {
         "SessionService": "ListSessions",
     },
     Operation.WRITE: {
-        "AclService": "BootstrapAcl SetAclRecord CloneAclToken DeleteAclRecord LoginAcl LogoutAcl",
+        "AclService": "BootstrapAcl BootstrapAclWithSecret SetAclRecord CloneAclToken DeleteAclRecord LoginAcl LogoutAcl",
         "CatalogService": "Register Deregister UpdateCoordinate FireEvent",
         "KeyValueService": "PutKey DeleteKeys Transact StreamTransaction",
         "QueryService": "CreateQuery UpdateQuery DeleteQuery",

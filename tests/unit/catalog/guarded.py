@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import itertools
+import os
 from pathlib import Path
 
 from rostra.access import read_rules
 from rostra.catalog.access_control import AccessSettings
 from rostra.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Link, Policy, Role, SetAccess, Token
-from rostra.model.catalog import Check, CoordinateUpdate, Node, Registration, Service
+from rostra.model.catalog import Check, Command, CoordinateUpdate, Node, Registration, Service
 from rostra.model.coordinates import Coordinate
 from rostra.model.sessions import CreateSession, Session
+from rostra.role_clients.catalog_stream import NumberedWrite, prepare_write
+from rostra.rpc.caller import TOKEN as SECRET_OF_TASK
 from rostra.rpc.inprocess import InProcessChannel
 
 from .conftest import World
@@ -61,3 +64,18 @@ async def token(world: World, rules: str) -> str:
     await world.role.writes.write(SetAccess(Policy(policy_id, f"p{number}", rules=rules), create=True))
     await world.role.writes.write(SetAccess(Token(accessor_id, secret, policies=(Link(policy_id),)), create=True))
     return secret
+
+
+async def on_stream(world: World, command: Command, *, request_id: bytes = b"") -> int:
+    """Writes on a Write stream, for the token of the present task. Returns the index, or raises the error."""
+    async with world.streams.write() as stream:
+        await stream.send([NumberedWrite(1, prepare_write(command, request_id or os.urandom(16)), 5.0, SECRET_OF_TASK.get())])
+        (result,) = await stream.receive()
+    if result.error is not None:
+        raise result.error
+    return result.index
+
+
+async def in_process(world: World, command: Command, *, request_id: bytes = b"") -> int:
+    """Writes as the roles in the catalog's process do. The unary methods take the same way."""
+    return await world.role.near_writer.write(command, request_id=request_id)

@@ -18,6 +18,7 @@ from rostra.catalog import audit_file
 from rostra.catalog.access_control import AccessSettings
 from rostra.catalog.audit import Change, Writer, changes, encode_line
 from rostra.catalog.audit_file import AuditFile, AuditSettings
+from rostra.catalog.request_ids import shown_id
 from rostra.catalog.results import CommandOutcome
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
 from rostra.model.access import (
@@ -63,6 +64,7 @@ TOUCHED: list[tuple[Command, list[Change]]] = [
     (RestorePart(b"", 0, b"SECRET", True), [Change("restore", "backup")]),
     (CoordinateUpdate("n1", Coordinate()), [Change("set", "coordinate", node="n1")]),
     (SET, [Change("set", "key", "app/x")]),
+    (SetQuery(PreparedQuery(ID, session=SECRET), create=True), [Change("create", "prepared query", id=ID[:8])]),
     (KeyOperation(KeyVerb.DELETE_TREE, b"caf\xc3"), [Change("delete-tree", "key", "caf\\xc3")]),
     (
         Transaction(
@@ -116,7 +118,7 @@ def test_a_line_says_who_what_and_when() -> None:
         "created_at": "2001-09-09T01:46:40.005000Z",
         "event_type": "audit",
         "payload": {
-            "id": "07",
+            "id": "6f7d6965166bce6d55df70a5c2b68eb3",
             "version": "1",
             "type": "WriteEvent",
             "timestamp": "2001-09-09T01:46:40Z",
@@ -183,7 +185,8 @@ async def test_each_write_on_a_stream_is_recorded_once(world: World) -> None:
     denied = KeyOperation(KeyVerb.SET, b"other", b"v")
     await written(world, (SET, SECRET), (denied, SECRET), (denied, ""), (denied, "no such token"))
     await world.until(lambda: len(recorded(world)) == 4)
-    lines = {line["id"][:2]: line for line in recorded(world)}
+    numbers = {shown_id(bytes([number]) * 16): f"0{number}" for number in range(1, 5)}
+    lines = {numbers[line["id"]]: line for line in recorded(world)}
     assert [lines[each]["auth"]["accessor_id"] for each in ("01", "02", "03", "04")] == [ID, ID, ANONYMOUS_TOKEN, "unknown"]
     assert lines["01"]["response"] == {"outcome": "applied", "index": world.role.driver.state.applied_index}
     assert [lines[each]["response"]["outcome"] for each in ("02", "03", "04")] == ["refused"] * 3

@@ -53,6 +53,7 @@ METHODS = {method.name: method for name, (module, _) in SERVICES.items() for met
 OPEN = {
     "ListDatacenters": "the names of datacenters are no secret, and clients look for them before they have a token",
     "BootstrapAcl": "it makes the first token",
+    "BootstrapAclWithSecret": "it makes the first token",
     "LoginAcl": "the credentials of another system are the right",
     "LogoutAcl": "it removes the token that calls it",
     "GetAclReplication": "it has no records, and Consul asks for no right either",

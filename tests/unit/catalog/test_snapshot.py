@@ -149,7 +149,9 @@ RELEASED = "3d14049ef5978ee4331b91b61f7d20d85065428df9c1c3afa251cf993165f17c"
 
 
 def without_since(state: CatalogState) -> CatalogState:
-    """The state as a server of the released version has it, which does not know since when a check is in its state."""
+    """The state as a server of the released version has it, which does not know since when a check is in its state, nor the
+    subjects of outcomes."""
+    state.results.load(state.results.capture().items())
     for key, each in tuple(state.store.checks.items()):
         state.store.set_check(key, replace(each, status_since_ns=0))
     state.store.commit()
