@@ -17,6 +17,7 @@ from rostra.gateway.acl_records import acl_record, replication_record, token_rec
 from rostra.gateway.acl_requests import (
     auth_method_from_body,
     binding_rule_from_body,
+    bootstrap_secret,
     clone_description,
     policy_from_body,
     role_from_body,
@@ -62,7 +63,7 @@ class AclEndpoints:
 
     async def bootstrap(self, request: Request) -> Answer:
         """The answer also has the secret as ``ID``, for old clients."""
-        token = await refused_as_in_consul(self._asked(request).bootstrap())
+        token = await refused_as_in_consul(self._asked(request).bootstrap(bootstrap_secret(request.body)))
         return render_json(request, token_record(token, is_bootstrap=True), self._settings)
 
     async def replication(self, request: Request) -> Answer:

@@ -54,6 +54,14 @@ class TemplatedPolicyBody(Body):
     datacenters: list[str] = []
 
 
+class BootstrapBody(Body):
+    """``PUT /v1/acl/bootstrap``. ``BootstrapSecret`` is a UUID; without it, the token gets a random secret."""
+
+    is_optional: ClassVar = True
+
+    bootstrap_secret: str = ""
+
+
 class PolicyBody(Body):
     """``PUT /v1/acl/policy``."""
 
@@ -204,6 +212,11 @@ def binding_rule_from_body(body: bytes, rule_id: str) -> BindingRule:
         description=wish.description,
         template_variable=wish.bind_vars.name,
     )
+
+
+def bootstrap_secret(body: bytes) -> str:
+    """The secret that the first token is to have; empty: a random one."""
+    return decode_body(body, BootstrapBody, _hint("Bootstrap")).bootstrap_secret if body.strip() else ""
 
 
 def clone_description(body: bytes) -> str:

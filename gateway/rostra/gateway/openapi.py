@@ -107,7 +107,8 @@ def _operation(route: Route, bodies: Mapping[type, Any]) -> dict[str, Any]:
     }
     if route.body is not None:
         schema = {"type": "array", "items": bodies[route.body]} if route.is_list else bodies[route.body]
-        operation["requestBody"] = {"required": True, "content": {"application/json": {"schema": schema}}}
+        is_required = not getattr(route.body, "is_optional", False)
+        operation["requestBody"] = {"required": is_required, "content": {"application/json": {"schema": schema}}}
     elif route.media_type != JSON_TYPE and route.method != "GET":
         operation["requestBody"] = {"required": True, "content": {route.media_type: {"schema": {}}}}
     return operation

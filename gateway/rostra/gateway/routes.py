@@ -17,7 +17,7 @@ from rostra.gateway import dns_over_https
 from rostra.gateway.acl import AclEndpoints
 from rostra.gateway.acl_logins import LoginBody, LoginEndpoints
 from rostra.gateway.acl_questions import ExplainBody, QuestionBody, QuestionEndpoints
-from rostra.gateway.acl_requests import AuthMethodBody, BindingRuleBody, PolicyBody, RoleBody, TokenBody
+from rostra.gateway.acl_requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
 from rostra.gateway.acl_templates import TemplateEndpoints, VariablesBody
 from rostra.gateway.agent import AgentEndpoints
 from rostra.gateway.agent_metrics import Metrics
@@ -445,7 +445,7 @@ def _acl_routes(endpoints: Endpoints) -> Sequence[Route]:
         Route("GET", "/v1/acl/templated-policy/name/{name}", "Shows a template of policies.", templates.get),
         Route("POST", "/v1/acl/templated-policy/preview/{name}", "Shows the policy that a template makes.", templates.preview,
               body=VariablesBody),
-        Route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", acl.bootstrap, parameters=("dc",)),
+        Route("PUT", "/v1/acl/bootstrap", "Creates the first management token.", acl.bootstrap, parameters=("dc",), body=BootstrapBody),
         Route("GET", "/v1/acl/replication", "Shows the replication of access control.", acl.replication),
         *_record_routes(acl, AccessKind.TOKEN, "token", "accessor", acl.set_token, TokenBody,
                         ("policy", "role", "authmethod", "servicename")),

@@ -202,8 +202,8 @@ class AclApi(Protocol):
         """The records of another datacenter; for an empty name, these ones."""
         ...
 
-    async def bootstrap(self) -> Token:
-        """Makes the first management token."""
+    async def bootstrap(self, secret: str = "") -> Token:
+        """Makes the first management token, with this secret or a random one."""
         ...
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:

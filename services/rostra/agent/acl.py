@@ -30,8 +30,8 @@ class CatalogAcl:
     def of(self, datacenter: str) -> CatalogAcl:
         return CatalogAcl(self._current, self._views, datacenter) if datacenter else self
 
-    async def bootstrap(self) -> Token:
-        return await (await self._client()).bootstrap()
+    async def bootstrap(self, secret: str = "") -> Token:
+        return await (await self._client()).bootstrap(secret)
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
         return await self._current.ask(lambda channel: self._to(channel).resolve(secret))

@@ -37,7 +37,6 @@ from rostra.catalog.queries_servicer import QueryServicer
 from rostra.catalog.read_rounds import ReadRounds
 from rostra.catalog.registration_servicer import RegistrationServicer
 from rostra.catalog.replication_servicer import AclReplicationServicer
-from rostra.catalog.results import CommandOutcome
 from rostra.catalog.servicer import CatalogServicer
 from rostra.catalog.session_expiry import SessionExpiry
 from rostra.catalog.session_renewals import SessionRenewals
@@ -114,7 +113,7 @@ class CatalogRole:
         self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
         self.writes = CommandWriter(
             consensus,
-            self._known,
+            lambda: self.driver.state.results,
             self.leadership.patience_s,
             hold_s=hold_s,
             rng=rng,
@@ -272,9 +271,6 @@ class CatalogRole:
 
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)
-
-    def _known(self, request_id: bytes) -> CommandOutcome | None:
-        return self.driver.state.results.get(request_id)
 
     def _admit(self, command: Command) -> None:
         refuse_duplicate_id(command, self.driver.state.store, self.members.members)

@@ -15,7 +15,6 @@ from rostra.access.caller import UNKNOWN_TOKEN, Caller
 from rostra.access.levels import Level, Resource
 from rostra.catalog import metrics
 from rostra.catalog.audit_log import StreamRecording
-from rostra.catalog.command_rights import check_command
 from rostra.catalog.command_writer import Waiter
 from rostra.catalog.datacenters import RemoteMethod
 from rostra.catalog.older_watchers import OlderWatchers
@@ -23,6 +22,7 @@ from rostra.catalog.parts import CatalogParts
 from rostra.catalog.results import CommandOutcome
 from rostra.catalog.stream_results import StreamResults, StreamWrite
 from rostra.catalog.token_topics import TokenPublisher
+from rostra.catalog.write_service import ClientWrites
 from rostra.errors import BadRequest, Busy, NoPath, NotReady, PermissionDenied, Resync, RostraError
 from rostra.model.access import ANONYMOUS_SECRET, digest
 from rostra.model.catalog import Command, RestorePart
@@ -66,6 +66,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._driver = parts.driver
         self._reads = parts.reads
         self._writes = parts.writes
+        self._client_writes = ClientWrites(parts)
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
         self._older = OlderWatchers(parts)
@@ -178,9 +179,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     pending = results.begin(write.sequence)
                     caller = self._access.caller_now(write.token or TOKEN.get())
                     if caller is not None:
-                        self._start_write(write, pending, caller)
+                        self._start_write(write, pending, stream_tasks, caller)
                     else:
-                        stream_tasks.start(self._start_write_later(write, pending), "catalog: write with an unknown token")
+                        stream_tasks.start(self._start_write_later(write, pending, stream_tasks), "catalog: write with an unknown token")
                     if time_slice.is_over():
                         await time_slice.next()
         finally:
@@ -193,17 +194,22 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch.session.tell_progress(index)
         return True
 
-    async def _start_write_later(self, write: catalog_stream_pb2.Write, pending: StreamWrite) -> None:
+    async def _start_write_later(self, write: catalog_stream_pb2.Write, pending: StreamWrite, stream_tasks: StreamTasks) -> None:
         """``_start_write`` for a token that may be new."""
         try:
             caller = await self._access.caller(write.token or TOKEN.get())
         except RostraError as error:
-            self._start_write(write, pending, None, error)
+            self._start_write(write, pending, stream_tasks, None, error)
         else:
-            self._start_write(write, pending, caller)
+            self._start_write(write, pending, stream_tasks, caller)
 
     def _start_write(
-        self, write: catalog_stream_pb2.Write, pending: StreamWrite, caller: Caller | None, refusal: RostraError | None = None
+        self,
+        write: catalog_stream_pb2.Write,
+        pending: StreamWrite,
+        stream_tasks: StreamTasks,
+        caller: Caller | None,
+        refusal: RostraError | None = None,
     ) -> None:
         """Starts a write, or only records it if it is refused."""
         header, tell = write.header, pending.end
@@ -218,10 +224,11 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 raise refusal or PermissionDenied(UNKNOWN_TOKEN)
             if isinstance(command, RestorePart):
                 raise BadRequest("a restore needs SnapshotService, which checks it first", field="command.restore")
-            if self._driver.state.results.get(request_id) is None:  # what a repeated write removed is gone, so it cannot be judged again
-                check_command(command, caller, self._driver.state.store)
             timeout_s = header.timeout_ms / 1000 or None
-            pending.waiter = self._writes.start(command, tell, request_id=request_id, timeout_s=timeout_s)
+            if (admitted := self._client_writes.admit(command, caller, request_id)) is not None:
+                pending.waiter = self._writes.start(admitted, tell, request_id=request_id, timeout_s=timeout_s)
+            else:
+                stream_tasks.start(self._client_writes.answer(command, caller, request_id, timeout_s, tell), "catalog: write without right")
         except RostraError as error:
             tell(CommandOutcome(0, error))
 

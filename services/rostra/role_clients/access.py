@@ -12,6 +12,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.access.questions import Question, Verdict
+from rostra.errors import Unsupported
 from rostra.model.access import AccessKind, AccessRecord, Policy, Replication, Role, Token
 from rostra.model.proto_access import (
     access_record_from_proto,
@@ -43,10 +44,19 @@ class AccessClient:
         self._replication = AccessReplicationClient(channel)
         self._datacenter = datacenter
 
-    async def bootstrap(self) -> Token:
-        """Makes the first management token. Raises ``PermissionDenied`` if there was one already."""
-        answer = await answer_of(self._stub.BootstrapAcl(acl_pb2.BootstrapAclRequest(header=self._write()), timeout=TIMEOUT_S))
-        return token_from_proto(answer.token)
+    async def bootstrap(self, secret: str = "") -> Token:
+        """Makes the first management token, with this secret or a random one. Raises ``PermissionDenied`` if there was one already, and
+        ``Unsupported`` if a server on the way cannot take a secret."""
+        if not secret:
+            answer = await answer_of(self._stub.BootstrapAcl(acl_pb2.BootstrapAclRequest(header=self._write()), timeout=TIMEOUT_S))
+            return token_from_proto(answer.token)
+        request = acl_pb2.BootstrapAclWithSecretRequest(header=self._write(), secret_id=secret)
+        try:
+            return token_from_proto((await answer_of(self._stub.BootstrapAclWithSecret(request, timeout=TIMEOUT_S))).token)
+        except Unsupported as error:
+            raise Unsupported(
+                f"BootstrapSecret needs servers of version 0.3 or later with access control; nothing was changed: {error}"
+            ) from None
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
         """The token with that secret, without it, the policies of the token and its roles, and the roles. Raises ``PermissionDenied``."""

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Sequence
 
 from rostra.cli.access_commands import show
 from rostra.cli.access_objects import TOKENS
+from rostra.cli.files import text_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
+from rostra.errors import BadRequest, Unsupported
+from rostra.model.access_rules import is_uuid
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -17,10 +21,29 @@ def run(arguments: Sequence[str]) -> int:
         """
         Creates the first token, which may do everything. This works once. Keep the secret ID in a safe place: the other "rostra acl"
         commands need it, as CONSUL_HTTP_TOKEN or with -token.
+
+        FILE contains the secret ID that the token is to have, a UUID; "-" reads it from standard input. Without FILE, it is random.
         """,
+        arguments="[FILE]",
+        arguments_max=1,
     )
     add_server_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
-    answer = Api(options).ask("PUT", "/v1/acl/bootstrap", "Failed ACL bootstrapping")
-    return show(options, TOKENS, json.loads(answer.body))
+    secret = _secret_in(options.arguments[0]) if options.arguments else ""
+    body = json.dumps({"BootstrapSecret": secret}).encode() if secret else None
+    token = json.loads(Api(options).ask("PUT", "/v1/acl/bootstrap", "Failed ACL bootstrapping", body=body).body)
+    code = show(options, TOKENS, token)
+    if secret and token.get("SecretID") != secret:
+        raise Unsupported("The agent is too old to take a secret. The bootstrap is used up: keep the other secret ID that is shown above")
+    return code
+
+
+def _secret_in(path: str) -> str:
+    """The secret in a file, or on standard input. No error repeats it."""
+    if is_uuid(path) and not os.path.exists(path):
+        raise BadRequest('Error loading the secret: the argument must be a file that contains it, or "-"', field="FILE")
+    secret = text_of(path if path == "-" else f"@{path}", "the secret").strip()
+    if not is_uuid(secret):
+        raise BadRequest(f"Error loading the secret: the input {'is not a UUID' if secret else 'is empty'}", field="FILE")
+    return secret
