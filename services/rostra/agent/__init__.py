@@ -14,7 +14,6 @@
 ``members``        addresses of the servers, from gossip or consensus
 ``any_catalog``    single requests to the first catalog that answers; with ``in_turn``, which asks one server after the other
 ``judge``          asks the catalog before keyring requests and force-leave
-``agreed``         holds back forwarded calls until the catalog is known to have access control
 ``datacenters``    names and views of other datacenters
 ``programs``       forwards programs without an agent from a client agent to a server
 ``snapshots``      backup and restore for the gateway. From the ``current_catalog``, ``keys`` gets its keys, transactions and sessions,

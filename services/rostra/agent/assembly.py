@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -46,6 +47,8 @@ class Assembly(Struct):
     catalog_writer: CatalogWriter | None = None
     near_keys: NearKeyReader | None = None
     """The catalog in this process."""
+    is_catalog_closed: Callable[[], bool] = lambda: False
+    """Whether the catalog in this process refuses everything, because it lacks the ``acl`` block."""
     hub: Hub | None = None
     upstreams: Upstreams | None = None
     """The catalogs from which ``hub`` gets its views."""

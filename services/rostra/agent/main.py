@@ -34,7 +34,7 @@ from rostra.config.effective import as_json
 from rostra.config.flags import asks_for_help
 from rostra.config.reload import changes
 from rostra.config.settings import AclTokens
-from rostra.errors import ConfigError, RostraError
+from rostra.errors import ConfigError, PermissionDenied, RostraError
 from rostra.model.identity import Identity
 from rostra.process_limits import set_agent_limits, shared_opener
 from rostra.role_clients.gossip import GossipClient, GossipStatus
@@ -96,6 +96,8 @@ async def _gossip_enforces(gossip: GossipClient, node: str) -> bool:
     while True:
         try:
             members, _ = await gossip.list_members()
+        except PermissionDenied:
+            return True
         except RostraError:
             await asyncio.sleep(IDENTITY_RETRY_S)
         else:

@@ -14,7 +14,7 @@ import grpc
 import httpx
 import pytest
 
-from rostra.v1 import agent_pb2, agent_pb2_grpc, gossip_pb2, gossip_pb2_grpc, keys_pb2, keys_pb2_grpc
+from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc, keys_pb2, keys_pb2_grpc
 
 from ..cluster.fleet import AGENTS, Fleet
 from ..deploy.previous import NoHistory, last_version, program_of
@@ -184,6 +184,8 @@ def test_a_server_without_the_block_refuses_everything_and_says_why(mixed: Mixed
         for address in (odd.grpc_address, odd.server_address):
             code, text = grpc_put(address)
             assert (code, reason in text) == ("UNAVAILABLE", True)
+        with grpc.insecure_channel(odd.server_address) as channel, pytest.raises(grpc.RpcError, match="only for"):
+            next(consensus_pb2_grpc.ConsensusServiceStub(channel).Propose(iter(()), timeout=10))
         assert not is_ready(odd)
         assert_guarded(mixed.client)
 
