@@ -28,5 +28,7 @@ def banner(settings: Settings, identity: Identity) -> str:
     lines = ["==> Starting rostra agent..."]
     if settings.dev:
         lines.append("==> This is an agent for development: nothing is kept, and it is not for production.")
+    if settings.public_grpc.note:
+        lines.append(f"==> Note: {settings.public_grpc.note}.")
     lines += [f"{name:>18}: {text}" for name, text in rows]
     return "\n".join([*lines, "", "==> Log data will now stream in as it occurs:", ""])

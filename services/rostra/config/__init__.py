@@ -14,6 +14,7 @@
 ``network``       rules for addresses and ports
 ``templates``     address templates; with ``interfaces``, their functions, and ``machine``, the addresses of this machine
 ``tls``           rules for the ``tls`` block
+``public_grpc``   rules for a gRPC port that no setting mentions
 ``access``        rules for the ``acl`` block and its old names; ``audit`` has those for the ``audit`` block
 ``console``       rules for the ``ui_config`` block and its old names
 ``settings``      the result: typed, frozen settings for the composition

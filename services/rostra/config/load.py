@@ -18,11 +18,12 @@ from rostra.config.keys import FLAGS, SETTINGS
 from rostra.config.machine import Machine, this_machine
 from rostra.config.merged import Merged, merge
 from rostra.config.network import settle_addresses
+from rostra.config.public_grpc import settle_public_grpc
 from rostra.config.raw_values import Diagnostics
 from rostra.config.roles import check_doors, settle_roles, settle_upstreams
 from rostra.config.rules import check_web_origins, settle_data_dir, settle_domains, settle_identity, settle_server
 from rostra.config.settings import Settings
-from rostra.config.tls import settle_tls
+from rostra.config.tls import settle_tls, warn_of_plaintext
 from rostra.config.values import ALL_ROLES, from_text, shown
 from rostra.errors import ConfigError
 
@@ -96,6 +97,8 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_console(merged, diagnostics)
     settle_addresses(merged, machine, diagnostics)
     settle_tls(merged, diagnostics)
+    public_grpc = settle_public_grpc(merged, diagnostics)
+    warn_of_plaintext(merged, diagnostics)
     settle_access(merged, diagnostics)
     _check_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
@@ -107,6 +110,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,
         "roles.catalog_by_gossip": by_gossip,
+        **public_grpc,
         **settle_audit(merged, diagnostics),
     }
 

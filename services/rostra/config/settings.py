@@ -63,6 +63,17 @@ class Ports(Group, frozen=True):
     """Those of ``dns``, ``http`` and ``grpc`` that have their default port. If another process uses such a port, the door stays closed."""
 
 
+class PublicGrpc(Group, frozen=True):
+    """What a gRPC port that no setting mentions takes over from the HTTP API. ``Addresses``, ``Ports`` and ``Tls`` have the rest."""
+
+    follows_http: bool
+    """Whether ``block_endpoints`` and ``allow_write_http_from`` apply to it."""
+    refuses_ipv4: bool
+    """Whether it must refuse other machines that call over IPv4. At the address ``::``, gRPC listens on both IP versions."""
+    note: str
+    """What differs from the defaults, for the operator; empty: nothing."""
+
+
 class Join(Group, frozen=True):
     """How this node joins and leaves the cluster."""
 
@@ -398,6 +409,7 @@ class Settings(Group, frozen=True):
     identity: Identity
     addresses: Addresses
     ports: Ports
+    public_grpc: PublicGrpc
     join: Join
     server: Server
     etcd: Etcd

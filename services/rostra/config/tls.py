@@ -32,7 +32,6 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics) -> None:
         _inherit(merged, section)
         _check(merged, section, diagnostics)
     _check_ports(merged, diagnostics)
-    _warn_of_plaintext(merged, diagnostics)
 
 
 def _inherit(merged: Merged, section: str) -> None:
@@ -93,7 +92,7 @@ def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
             merged.derive(path, -1, "no certificate")
 
 
-def _warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
+def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
     """Warns of each door that other machines can reach without TLS."""
     for door, path, address, means in _plaintext_doors(merged):
         host = address.rpartition(":")[0].strip("[]")

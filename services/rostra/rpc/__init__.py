@@ -3,6 +3,7 @@
 ``handlers``            the methods of a role, with error conversion and metrics
 ``request_lists``       counts the lists in a request before it is converted
 ``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door
+``wrapping``            parts for other rules in front of the methods of a door
 ``doors``               listeners that serve them on ports and unix sockets
 ``forward``             serves methods of roles in other processes
 ``refused_peers``       logs peers that connect to the server port without speaking gRPC

@@ -15,11 +15,11 @@ from urllib.parse import unquote
 TOKEN: Final[ContextVar[str]] = ContextVar("token", default="")
 """The secret. Empty: the anonymous token."""
 DEFAULT_TOKEN: Final[ContextVar[str]] = ContextVar("default token", default="")
-"""The secret for a call from outside that has none. A door sets it for its calls (``rostra.rpc.doors``)."""
+"""The secret for a call from outside that has none. The public door sets it (``rostra.agent.default_token``)."""
 TOKEN_KEY: Final = "x-consul-token"  # noqa: S105 (the name of the metadata)
 
 CLIENT: Final[ContextVar[str]] = ContextVar("client", default="")
-"""The address of the HTTP client, in the agent that it called. Only the audit log uses it: another program could send any address."""
+"""The address of the client, in the agent that it called. Only the audit log uses it: another program could send any address."""
 CLIENT_KEY: Final = "x-rostra-client"
 _CALL: Final[ContextVar[Any]] = ContextVar("call", default=None)
 """The context of the call from another process that the present task answers."""
@@ -41,7 +41,12 @@ def take_token(context: Any) -> None:
     if getattr(context, "is_in_process", False):
         return
     _CALL.set(context)
-    TOKEN.set(_in_metadata(context.invocation_metadata() or ()) or DEFAULT_TOKEN.get())
+    TOKEN.set(own_token(context) or DEFAULT_TOKEN.get())
+
+
+def own_token(context: Any) -> str:
+    """The token that a call from another process has brought; empty: none."""
+    return _in_metadata(context.invocation_metadata() or ())
 
 
 def client_addresses() -> tuple[str, str]:
@@ -50,9 +55,15 @@ def client_addresses() -> tuple[str, str]:
     call = _CALL.get()
     if CLIENT.get() or call is None:
         return CLIENT.get(), ""
-    peer = unquote(call.peer()).removeprefix("ipv4:").removeprefix("ipv6:")
+    peer = peer_address(call)
     told = next((str(value) for key, value in call.invocation_metadata() or () if key == CLIENT_KEY), "")
     return (told, peer) if told else (peer, "")
+
+
+def peer_address(context: Any) -> str:
+    """``HOST:PORT`` of the process at the other end of a call. For a unix socket it begins with ``unix``, and stays escaped."""
+    kind, _, address = context.peer().partition(":")
+    return unquote(address) if kind in ("ipv4", "ipv6") else str(context.peer())
 
 
 def _in_metadata(metadata: Iterable[tuple[str, str | bytes]]) -> str:

@@ -66,8 +66,8 @@ PORTS = (
     Key(WORKS, "ports.https", PORT, -1, "HTTPS; -1 turns it off.", flags=("https-port",), field="ports.https"),
     Key(WORKS, "ports.dns_tls", PORT, -1, "DNS over TLS, with the certificate of tls.https; -1 turns it off.", flags=("dns-tls-port",),
         field="ports.dns_tls", why="Consul has no DNS over TLS; the port of RFC 7858 is 853"),
-    Key(WORKS, "ports.grpc", PORT, 8502, "The public gRPC door; -1 turns it off.", flags=("grpc-port",), field="ports.grpc",
-        why="the typed gRPC API is the point of rostra"),
+    Key(WORKS, "ports.grpc", PORT, 8502, "The public gRPC door; -1 turns it off. If no setting mentions it, it is no more open than the "
+        "HTTP API.", flags=("grpc-port",), field="ports.grpc", why="the typed gRPC API is the point of rostra"),
     Key(HARMLESS, "ports.grpc_tls", PORT, -1, "gRPC with TLS; -1 turns it off.", flags=("grpc-tls-port",), field="ports.grpc_tls",
         note=NO_SECOND),
     Key(WORKS, "ports.serf_lan", PORT, 8301, "LAN gossip, UDP and TCP.", flags=("serf-lan-port",), field="ports.serf_lan", minimum=1),
