@@ -7,8 +7,9 @@ In the order of the data, from the name that a program dials to the endpoints th
 ``names``             parses the name, with the parser of the DNS role
 ``resources``         the answers that never change: where the client asks for endpoints
 ``assignments``       the endpoints of each name in use, kept up to date and shared by its clients
+``access``            what the token of a client may find
 ``endpoints``         selects the instances of a service that clients can use, with their weights and zones
 ``metrics``           metrics
 
-All modules are pure except ``servicer``, ``assignments`` and ``metrics``.
+All modules are pure except ``servicer``, ``assignments``, ``access`` and ``metrics``.
 """

@@ -4,7 +4,8 @@ Each assignment has a task, which waits for the view of its service. A change is
 with the number of clients: a service that flaps must not use up the processor. What is sent is always the newest state.
 
 Clients keep what they have while they hear nothing, and take an empty list for the truth. So nothing is sent before the catalog has been as
-fresh as the leader once since the start, nor while no server answers.
+fresh as the leader once since the start, nor while no server answers. A token that may not read a service gets an error
+for that name, not an empty list.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ WAIT_S: Final = 60.0
 RETRY_S: Final = 0.5
 
 
-State: TypeAlias = tuple[int, ...] | None
+State: TypeAlias = tuple[int, ...] | str
 
 
 class Watcher(Protocol):
@@ -57,7 +58,7 @@ class Watcher(Protocol):
 
 
 class Key(NamedTuple):
-    """``token`` is empty if access control is off."""
+    """``token`` is empty if the client has none, or if access control is off."""
 
     name: str
     zone: str
@@ -77,11 +78,21 @@ class _Shared:
 
 
 class Assignments:
-    """A part of the process. ``reader_for`` returns the views as a token may see them."""
+    """A part of the process. ``reader_for`` returns the views as a token may see them, and ``refusal`` the reason why a
+    token can find no instance of a service (``rostra.xds.access``)."""
 
     name = "xds"
 
-    def __init__(self, reader: Reader, reader_for: Callable[[str], Reader], names: Names, *, only_passing: bool) -> None:
+    def __init__(
+        self,
+        reader: Reader,
+        reader_for: Callable[[str], Reader],
+        names: Names,
+        *,
+        only_passing: bool,
+        refusal: Callable[[str, str], str] = lambda token, service: "",
+    ) -> None:
+        self._refusal = refusal
         self.only_passing = only_passing
         self.names = names
         self._reader = reader
@@ -123,7 +134,7 @@ class Assignments:
                 raise Busy("too many names are watched")
             shared = self._shared[key] = _Shared()
             metrics.NAMES.set(len(self._shared))
-            shared.task = self._tasks.create_task(self._follow(key, shared), name=f"xds {key.name}")
+            self._start(key, shared)
         shared.watchers[watcher] = None
         if shared.endpoints is not None:
             watcher.change(key.name, shared.endpoints)
@@ -138,6 +149,18 @@ class Assignments:
             self._drop(key, shared)
             if shared.task is not None:
                 shared.task.cancel()
+
+    def tokens_changed(self) -> None:
+        """Called when the agent's tokens have changed. The clients without a token get what the new one may see."""
+        for key, shared in self._shared.items():
+            if not key.token and shared.task is not None:
+                shared.task.cancel()
+                shared.endpoints, shared.seen = None, ()
+                self._start(key, shared)
+
+    def _start(self, key: Key, shared: _Shared) -> None:
+        assert self._tasks is not None
+        shared.task = self._tasks.create_task(self._follow(key, shared), name=f"xds {key.name}")
 
     def _drop(self, key: Key, shared: _Shared) -> None:
         if self._shared.get(key) is shared:
@@ -161,10 +184,13 @@ class Assignments:
         reader, topic = self._reader_for(key.token), Topic(TopicKind.SERVICE, service.service)
         clock = asyncio.get_running_loop().time
         while True:
-            reading = await self._wait(shared, reader, topic)
+            reading = await self._wait(key, shared, reader, topic)
             if not reading.views[0].history:
                 continue  # the view was dropped since, because the rights of the token have changed
-            shared.seen, started = _state(reading), clock()
+            shared.seen, started = self._state(key, topic, reading), clock()
+            if isinstance(shared.seen, str) and shared.seen:
+                await _refuse(shared, key, shared.seen)
+                continue
             endpoints = await self._find(key, service.tag, reading)
             pause_s = 4 * (clock() - started)
             if shared.endpoints is None or endpoints.resource != shared.endpoints.resource:
@@ -173,18 +199,28 @@ class Assignments:
                 pause_s += len(shared.watchers) * PUSH_S
             await asyncio.sleep(started + pause_s - clock())
 
-    async def _wait(self, shared: _Shared, reader: Reader, topic: Topic) -> Reading:
+    async def _wait(self, key: Key, shared: _Shared, reader: Reader, topic: Topic) -> Reading:
         """Returns the view when it has changed, or after ``WAIT_S``. While no server answers, nothing has changed."""
         while True:
             try:
-                return await reader.wait((topic,), lambda reading: _state(reading) != shared.seen, timeout_s=WAIT_S)
+                return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
             except (Unavailable, Timeout, Busy):
                 pass  # clients keep what they have
-            except PermissionDenied:
-                if self._reader.contact.known_leader:
+            except PermissionDenied as error:
+                if not self._reader.contact.known_leader:
+                    shared.endpoints, shared.seen = None, ()  # nobody can check the token now, so new clients get nothing
+                elif key.token:
                     raise
-                shared.endpoints, shared.seen = None, ()  # nobody can check the token now, so new clients get nothing
+                else:  # the agent's token is unknown, which the client cannot mend by connecting again
+                    shared.seen = ()
+                    await _refuse(shared, key, str(error))
             await asyncio.sleep(RETRY_S)
+
+    def _state(self, key: Key, topic: Topic, reading: Reading) -> State:
+        """Identifies the contents of a view. That of an empty view is the refusal, if there is one; it has no index, since a name that
+        does not exist gets a new view now and then."""
+        view = reading.views[0]
+        return (view.loads, view.index) if len(view) else self._refusal(key.token, topic.name)
 
     async def _find(self, key: Key, tag: str, reading: Reading) -> Endpoints:
         """Returns the endpoints in a reading. Those of a large service are made while the event loop runs."""
@@ -210,10 +246,13 @@ class Assignments:
                 log.warning("gRPC clients do not get an instance", extra=about)
 
 
-def _state(reading: Reading) -> State:
-    """Identifies the contents of a view. All empty views have the same, since a name that does not exist gets a new view now and then."""
-    view = reading.views[0]
-    return (view.loads, view.index) if len(view) else None
+async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
+    """Tells and logs a refusal, unless it is the present one. Not every client shows it to its program."""
+    if shared.endpoints is None or shared.endpoints.refusal != reason:
+        shared.endpoints = Endpoints("", None, reason)
+        token = "of the client" if key.token else "the agent's token for DNS"
+        log.warning("gRPC clients may not find a service", extra={"target": key.name, "token": token, "reason": reason})
+        await _tell(shared, key.name, shared.endpoints)
 
 
 async def _tell(shared: _Shared, name: str, endpoints: Endpoints) -> None:

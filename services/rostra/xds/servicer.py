@@ -21,7 +21,7 @@ log = logging.getLogger("rostra.xds")
 
 
 class DiscoveryServicer:
-    """With access control, each stream acts for its token, or for the agent's default token."""
+    """With access control, each stream acts for its token, or for the agent's token for DNS."""
 
     def __init__(self, assignments: Assignments, *, has_access_control: bool) -> None:
         self._assignments = assignments

@@ -12,7 +12,7 @@ from typing import Final
 from google.protobuf.any_pb2 import Any
 from msgspec import Struct
 
-from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
+from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse, ResourceError, ResourceName, Status
 from rostra.errors import BadRequest
 from rostra.xds.names import Names
 from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER, cluster, listener
@@ -20,14 +20,16 @@ from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER, cluster, listener
 MAX_NAMES: Final = 256
 """Maximum number of names of one type on a stream. gRPC clients open a stream for each name that they dial."""
 
+_PERMISSION_DENIED: Final = 7  # the status code of gRPC
 _NOTHING: Final[frozenset[str]] = frozenset()
 
 
 class Endpoints(Struct, frozen=True):
-    """The endpoints of a name. ``version`` is for people."""
+    """The endpoints of a name. ``version`` is for people. Without a ``resource``, ``refusal`` says why the client may not have them."""
 
     version: str
-    resource: Any
+    resource: Any | None
+    refusal: str = ""
 
 
 class _Subscription(Struct):
@@ -90,8 +92,14 @@ class Session:
                 return self._respond(type_url, "1", [self._resource(type_url, name) for name in sorted(found.names)])
         while self._due:
             name, endpoints = self._due.popitem()
-            if name in self.watched:
+            if name not in self.watched:
+                continue
+            if endpoints.resource is not None:
                 return self._respond(ENDPOINTS, endpoints.version, [endpoints.resource])
+            response = self._respond(ENDPOINTS, endpoints.version, [])
+            reason = Status(code=_PERMISSION_DENIED, message=endpoints.refusal)
+            response.resource_errors.append(ResourceError(resource_name=ResourceName(name=name), error_detail=reason))
+            return response
         return None
 
     def _resource(self, type_url: str, name: str) -> Any:

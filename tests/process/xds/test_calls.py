@@ -168,25 +168,31 @@ acl {
 """
 
 
-def test_the_default_token_of_the_agent_decides_what_is_found(start_dev: Start, dial: Dial, backends: Backends) -> None:
+def test_the_agents_token_for_dns_decides_what_is_found(
+    start_dev: Start, dial: Dial, backends: Backends, monkeypatch: pytest.MonkeyPatch
+) -> None:
     secret = "3d8c7a4e-1f0b-4a52-9d0c-0c2f6f2a9b11"
     agent = start_dev(f"-hcl={RULES}", token="root")
     rules = 'node_prefix "" { policy = "read" } service "web" { policy = "read" }'
     assert agent.api.put("/v1/acl/policy", {"Name": "web", "Rules": rules}).is_success
     assert agent.api.put("/v1/acl/token", {"SecretID": secret, "Policies": [{"Name": "web"}]}).is_success
-    assert agent.api.put("/v1/agent/token/default", {"Token": secret}).is_success
+    assert agent.api.put("/v1/agent/token/dns", {"Token": secret}).is_success
     register(agent, backends[0])
     register(agent, backends[1], "db")
     caller = dial(agent)
     assert caller.do("wait", "web") == "a"
-    (error,) = caller.do("call", "db", 1)["errors"]
-    assert "contains no localities" in error
+    monkeypatch.setenv("GRPC_EXPERIMENTAL_XDS_DATA_ERROR_HANDLING", "true")
+    (error,) = dial(agent).do("call", "db", 1)["errors"]
+    assert "lacks permission 'service:read' on \"db\"" in error
     caller.do("load", "web")
     assert agent.api.put("/v1/acl/policy", {"Name": "more", "Rules": 'service "db" { policy = "read" }'}).is_success
     token = agent.api.get("/v1/acl/token/self", headers={"X-Consul-Token": secret}).json()
     more = {**token, "Policies": [{"Name": "web"}, {"Name": "more"}]}
     assert agent.api.put(f"/v1/acl/token/{token['AccessorID']}", more).is_success
     assert caller.do("wait", "db") == "b"
+    assert agent.api.put("/v1/agent/token/dns", {"Token": ""}).is_success
+    agent.only.wait_for_line("may not find a service.*web")
+    assert caller.do("call", "web", 50)["answers"] == {"a": 50}, "a program keeps the instances that it knows"
     assert caller.do("stop")["errors"] == {}
 
 

@@ -68,6 +68,9 @@ class Client:
         self.failure: asyncio.Future[Exception] = asyncio.get_running_loop().create_future()
 
     def change(self, name: str, endpoints: Endpoints) -> None:
+        if endpoints.resource is None:
+            self.lists.put_nowait([f"refused: {endpoints.refusal}"])
+            return
         found = ClusterLoadAssignment.FromString(endpoints.resource.value).endpoints
         self.lists.put_nowait([each.endpoint.address.socket_address.address for place in found for each in place.lb_endpoints])
 
@@ -183,7 +186,7 @@ async def test_new_clients_get_nothing_while_nobody_can_check_the_token(views: V
 async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask(views: Views, assignments: Assignments) -> None:
     views.refusal = PermissionDenied("ACL not found")
     client = Client()
-    assignments.watch(WEB, client)
+    assignments.watch(Key("web", "", "own"), client)
     assert isinstance(await asyncio.wait_for(client.failure, 10), PermissionDenied)
     assert assignments.stats()["xds"]["names"] == "0"
     views.contact = Contact(known_leader=False)
@@ -193,3 +196,29 @@ async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask
     assert not patient.failure.done()
     views.refusal = None
     assert await patient.next() == []
+
+
+async def test_an_unknown_token_of_the_agent_is_a_refusal_until_it_is_known(views: Views, assignments: Assignments) -> None:
+    views.refusal = PermissionDenied("ACL not found")
+    client = Client()
+    assignments.watch(WEB, client)
+    assert await client.next() == ["refused: ACL not found"]
+    views.refusal = None
+    assert await client.next() == []
+
+
+async def test_open_streams_follow_the_agents_token_and_a_refusal_is_no_empty_list(views: Views) -> None:
+    reasons = {"": "lacks a right", "own": ""}
+    assignments = Assignments(views, lambda token: views, Names("dc1", ()), only_passing=False, refusal=lambda token, _: reasons[token])
+    running = asyncio.create_task(assignments.run())
+    await turns()
+    client, other = Client(), Client()
+    assignments.watch(WEB, client)
+    assignments.watch(Key("web", "", "own"), other)
+    assert (await client.next(), await other.next()) == (["refused: lacks a right"], [])
+    reasons[""] = ""
+    assignments.tokens_changed()
+    assert await client.next() == []
+    assert other.lists.empty()
+    running.cancel()
+    await asyncio.wait([running])

@@ -138,7 +138,7 @@ Global___DiscoveryRequest: _TypeAlias = DiscoveryRequest  # noqa: Y015
 
 @_typing.final
 class Status(_message.Message):
-    """Status is the error of a client (google.rpc.Status)."""
+    """Status is an error (google.rpc.Status)."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -172,6 +172,7 @@ class DiscoveryResponse(_message.Message):
     RESOURCES_FIELD_NUMBER: _builtins.int
     TYPE_URL_FIELD_NUMBER: _builtins.int
     NONCE_FIELD_NUMBER: _builtins.int
+    RESOURCE_ERRORS_FIELD_NUMBER: _builtins.int
     version_info: _builtins.str
     """Version of the resources, for people."""
     type_url: _builtins.str
@@ -182,6 +183,10 @@ class DiscoveryResponse(_message.Message):
     def resources(self) -> _containers.RepeatedCompositeFieldContainer[_any_pb2.Any]:
         """The resources."""
 
+    @_builtins.property
+    def resource_errors(self) -> _containers.RepeatedCompositeFieldContainer[Global___ResourceError]:
+        """Resources that the client does not get (gRFC A88). It keeps what it has of them."""
+
     def __init__(
         self,
         *,
@@ -189,14 +194,67 @@ class DiscoveryResponse(_message.Message):
         resources: _abc.Iterable[_any_pb2.Any] | None = ...,
         type_url: _builtins.str = ...,
         nonce: _builtins.str = ...,
+        resource_errors: _abc.Iterable[Global___ResourceError] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["nonce", b"nonce", "resources", b"resources", "type_url", b"type_url", "version_info", b"version_info"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nonce", b"nonce", "resource_errors", b"resource_errors", "resources", b"resources", "type_url", b"type_url", "version_info", b"version_info"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DiscoveryResponse: _TypeAlias = DiscoveryResponse  # noqa: Y015
+
+@_typing.final
+class ResourceError(_message.Message):
+    """ResourceError says why a resource is not sent."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESOURCE_NAME_FIELD_NUMBER: _builtins.int
+    ERROR_DETAIL_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def resource_name(self) -> Global___ResourceName:
+        """The resource."""
+
+    @_builtins.property
+    def error_detail(self) -> Global___Status:
+        """The reason."""
+
+    def __init__(
+        self,
+        *,
+        resource_name: Global___ResourceName | None = ...,
+        error_detail: Global___Status | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["error_detail", b"error_detail", "resource_name", b"resource_name"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error_detail", b"error_detail", "resource_name", b"resource_name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResourceError: _TypeAlias = ResourceError  # noqa: Y015
+
+@_typing.final
+class ResourceName(_message.Message):
+    """ResourceName is the name of a resource."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The name."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ResourceName: _TypeAlias = ResourceName  # noqa: Y015
 
 @_typing.final
 class Node(_message.Message):
