@@ -14,13 +14,15 @@
 ``members``        addresses of the servers, from gossip or consensus
 ``any_catalog``    single requests to the first catalog that answers; with ``in_turn``, which asks one server after the other
 ``datacenters``    names and views of other datacenters
-``programs``       forwards programs without an agent from a client agent to a server
+``server_channel`` the channel on which a client agent forwards the services of the catalog
 ``snapshots``      backup and restore for the gateway. From the ``current_catalog``, ``keys`` gets its keys, transactions and sessions,
                    ``acl`` the records of access control, ``console`` the data of the web console, and ``queries`` prepared queries
 ``transactions``   reads the results of a transaction in parts
 ``parts``          views, server search and metrics port, with the interface of a role
 ``tokens``         the tokens that the agent acts for
 ``doors``          the doors of the process, and which services each of them offers; with ``public_door``, the gRPC port for clients
+``http_rules``     the rules of the HTTP API at that port; with ``http_counterparts``, the HTTP requests that match each method
+``default_token``  calls without a token at that port; ends their streams when the token changes
 ``gossip_servicer``  GossipService for clients: shows what their token may read
 ``process``        starts all roles in order, runs them, stops them in reverse; with ``open_files``, a warning at the limit
 ``supervision``    notifies the service manager (systemd)

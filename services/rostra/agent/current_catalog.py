@@ -39,6 +39,15 @@ class CurrentCatalog:
         self._views = views
         self._hold_s = hold_s
 
+    @property
+    def address(self) -> str:
+        """That of the catalog; empty if there is none."""
+        return self._views.upstream
+
+    def is_known(self) -> bool:
+        """Whether the views have a catalog."""
+        return self.channel_now() is not None
+
     def channel_now(self) -> aio.Channel | None:
         """The channel if there is one."""
         wanted = self._views.upstream
@@ -48,10 +57,10 @@ class CurrentCatalog:
         """Waits for a catalog, as every write does, because an agent that has just started has none yet."""
         return await self._channel_by(asyncio.get_running_loop().time() + self._hold_s)
 
-    async def ask(self, call: Callable[[aio.Channel], Awaitable[T]], *, only_once: bool = False) -> T:
+    async def ask(self, call: Callable[[aio.Channel], Awaitable[T]], *, only_once: bool = False, repeats: bool = True) -> T:
         """Calls until a catalog answers, up to the hold time: the views move to another one if theirs stops. ``call`` must have the same
         effect if it is repeated. ``only_once``: a client that repeats its request would have it done twice. The error then says that the
-        outcome is unknown, if one of the attempts may have been applied."""
+        outcome is unknown, if one of the attempts may have been applied. Without ``repeats``, such an attempt is the last one."""
         clock = asyncio.get_running_loop().time
         end = clock() + self._hold_s
         may_be_done = False
@@ -61,10 +70,10 @@ class CurrentCatalog:
             except Unavailable as error:
                 raise _final(error, may_be_done) from None
             try:
-                return await self._unless_silent(call(channel))
+                return await self.unless_silent(call(channel), self.address)
             except Unavailable as error:
-                may_be_done |= only_once and not isinstance(error, NoLeader | NoPath | NotConnected | NotReady)
-                if isinstance(error, NoLeader | NoPath) or clock() >= end:
+                may_be_done |= (only_once or not repeats) and not isinstance(error, NoLeader | NoPath | NotConnected | NotReady)
+                if isinstance(error, NoLeader | NoPath) or clock() >= end or (may_be_done and not repeats):
                     raise _final(error, may_be_done) from None
             await asyncio.sleep(POLL_S)
 
@@ -75,9 +84,9 @@ class CurrentCatalog:
             await asyncio.sleep(POLL_S)
         return found
 
-    async def _unless_silent(self, answer: Awaitable[T]) -> T:
+    async def unless_silent(self, answer: Awaitable[T], address: str) -> T:
         """Gives the call up when the views give its catalog up: a paused server keeps its connections, and answers nothing."""
-        loop, address = asyncio.get_running_loop(), self._views.upstream
+        loop = asyncio.get_running_loop()
         timer: asyncio.TimerHandle
 
         def look() -> None:

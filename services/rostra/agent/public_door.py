@@ -2,18 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import Any, Final, cast
+
+import grpc
+from grpc import aio
 
 from rostra.accepting import GRPC_SHARE, open_files_limit
 from rostra.agent.assembly import Assembly
+from rostra.agent.current_catalog import CurrentCatalog
+from rostra.agent.default_token import with_default_token
 from rostra.agent.doors import PUBLIC_SERVICES, SERVICES_OF, credentials, socket_ownership
 from rostra.agent.gossip_servicer import PUBLIC_GOSSIP_METHODS, PublicGossip
+from rostra.agent.http_rules import with_http_rules
+from rostra.agent.server_channel import ServerChannel
 from rostra.listening import UNIX
 from rostra.model.addresses import host_port
+from rostra.rpc.caller import CLIENT, peer_address
 from rostra.rpc.doors import Door, Readiness
 from rostra.rpc.forward import forward, readiness
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.rated_methods import with_rates
+from rostra.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.v1 import gossip_pb2_grpc
 from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
 
@@ -22,7 +33,7 @@ FORWARDED_ROLES: Final = ("gossip", "catalog", "local")
 
 
 def public_door(assembly: Assembly, here: Readiness) -> Door:
-    settings, tokens = assembly.settings, assembly.tokens
+    settings = assembly.settings
     return Door(
         "gRPC port",
         [
@@ -33,7 +44,6 @@ def public_door(assembly: Assembly, here: Readiness) -> Door:
         credentials(assembly.wiring.certificates.grpc),
         ownership=socket_ownership(settings),
         is_optional="grpc" in settings.ports.unasked,
-        default_token=(lambda: tokens.for_requests) if tokens is not None else None,
         max_connections=int(open_files_limit() * GRPC_SHARE),
     )
 
@@ -43,8 +53,16 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     wiring, hub = assembly.wiring, assembly.hub
     handlers, ready = Handlers(), dict(here)
     for role in FORWARDED_ROLES:
-        if not wiring.is_here(role) and wiring.addresses(role):
-            handlers.merge(forward(SERVICES_OF[role], wiring.channel(role)))
+        if wiring.is_here(role):
+            continue
+        if role == "catalog" and (assembly.settings.roles.catalog_by_gossip or len(wiring.addresses(role)) > 1):
+            assert assembly.upstreams is not None
+            assert hub is not None
+            current = CurrentCatalog(assembly.upstreams, hub)
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], cast("aio.Channel", ServerChannel(current)))))
+            ready |= {f"rostra.v1.{service}": current.is_known for service in SERVICES_OF[role]}
+        elif wiring.addresses(role):
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.channel(role))))
             ready |= readiness(SERVICES_OF[role], wiring.channel(role))
     handlers.merge(wiring.handlers)
     if hub is not None and hub.callers.is_on and wiring.reaches("gossip"):
@@ -53,4 +71,27 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     public = [f"/rostra.v1.GossipService/{method}" for method in PUBLIC_GOSSIP_METHODS]
     shown = handlers.only([*public, f"/{DISCOVERY_SERVICE}/*", *(f"/rostra.v1.{service}/*" for service in PUBLIC_SERVICES)])
     rated = with_rates(shown, assembly.rates, for_clients=True)
-    return rated, {service: ask for service, ask in ready.items() if service in shown.services}
+    if assembly.tokens is not None:
+        rated = with_default_token(rated, assembly.tokens)
+    return with_http_rules(rated, assembly.settings), {service: ask for service, ask in ready.items() if service in shown.services}
+
+
+def _naming_client(forwarded: Handlers) -> Handlers:
+    """The same methods. They pass the address of the caller on, for the audit log."""
+
+    def naming(handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        behaviour = behaviour_of(handler)
+
+        async def unary(request: bytes, context: Any) -> Any:
+            CLIENT.set(peer_address(context))
+            return await behaviour(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[bytes]:
+            CLIENT.set(peer_address(context))
+            async with aclosing(behaviour(request, context)) as messages:
+                async for message in messages:
+                    yield message
+
+        return with_behaviour(handler, unary, stream)
+
+    return Handlers({path: naming(handler) for path, handler in forwarded.methods.items()})

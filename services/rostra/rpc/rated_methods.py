@@ -11,6 +11,7 @@ from typing import Any, Final
 import grpc
 
 from rostra.errors import Busy
+from rostra.rpc.caller import client_addresses
 from rostra.rpc.handlers import Handlers, abort
 from rostra.rpc.rates import Operation, Rates
 from rostra.v1 import catalog_stream_pb2, common_pb2
@@ -60,11 +61,12 @@ def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handle
 
 
 def admit_write(write: catalog_stream_pb2.Write) -> None:
-    """Counts a write of the present Write stream. Raises ``Busy``. What an agent registers for no client is its anti-entropy."""
+    """Counts a write of the present Write stream. Raises ``Busy``. What an agent registers for no client is its anti-entropy. A stream
+    that an agent passes on names its client."""
     door = _DOOR.get()
     if door is not None and door[0].is_on:
         rates, for_clients = door
-        if for_clients or write.client or write.command.WhichOneof("kind") not in _OF_ANTI_ENTROPY:
+        if for_clients or write.client or write.command.WhichOneof("kind") not in _OF_ANTI_ENTROPY or client_addresses()[1]:
             rates.admit(Operation.WRITE, of_own_client=for_clients)
 
 

@@ -8,7 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from rostra.agent.default_token import with_default_token
 from rostra.agent.gossip_servicer import PublicGossip
+from rostra.agent.tokens import AgentTokens
+from rostra.config import load
 from rostra.errors import PermissionDenied
 from rostra.role_clients.gossip import GossipClient
 from rostra.rpc.caller import acting_for
@@ -37,9 +40,9 @@ class World:
         callers, self.tokens = callers_of(RULES)
         gossip = PublicGossip(InProcessChannel(roles, verify=True), callers, "n1")
         public.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
-        self.default = "default"
+        self.own = AgentTokens(load(["-dev", '-hcl=acl { enabled = true tokens { default = "default" } }'], {}).settings.acl, None)
         address = f"unix:{folder}/door.sock"
-        self.door = Door("test door", [address], public, {}, default_token=lambda: self.default)
+        self.door = Door("test door", [address], with_default_token(public, self.own), {})
         self.channel = connect(address)
         self.client = GossipClient(self.channel)
 
@@ -66,12 +69,12 @@ async def test_lists_have_the_members_that_the_token_may_read_over_all_pages(wor
 
 async def test_a_request_without_a_token_acts_for_the_default_token_of_the_agent(world: World) -> None:
     assert await world.members("") == ["n1"]
-    world.default = ""
+    await world.own.set("default", "")
     assert await world.members("") == []
     assert await world.members("anonymous") == []
     with pytest.raises(PermissionDenied, match=r"^ACL not found$"):
         await world.members("unknown")
-    world.default = "all"
+    await world.own.set("default", "all")
     assert await anext(world.client.watch_members())
 
 

@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import contextlib
+from types import SimpleNamespace
 
+import grpc
 import pytest
 from prometheus_client import REGISTRY
 
 from rostra.agent.doors import SERVICES_OF
 from rostra.errors import Busy
+from rostra.rpc.caller import CLIENT_KEY, take_token
 from rostra.rpc.forward import SERVICES
-from rostra.rpc.rated_methods import OPERATIONS, WRITE_STREAM
+from rostra.rpc.handlers import Handlers
+from rostra.rpc.rated_methods import OPERATIONS, WRITE_STREAM, admit_write, with_rates
 from rostra.rpc.rates import Operation, Rates, RateSettings
+from rostra.v1.catalog_stream_pb2 import Write
 
 
 class Limited:
@@ -76,3 +81,18 @@ def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
         *("Watch", "GetBarrier", "ResolveAclToken", "ListDatacenters", "ListNodeCoordinates"),  # agents need them for DNS and their views
         *("WatchAclRecords", "GetAclReplication"),  # between datacenters
     }
+
+
+@pytest.mark.parametrize("client", ["", "10.0.0.7:5"])
+async def test_registrations_on_a_stream_count_if_an_agent_passes_it_on_for_a_client(client: str) -> None:
+    async def write(requests, context):
+        take_token(context)
+        for _ in range(100):
+            with contextlib.suppress(Busy):
+                yield admit_write(Write(command={"register": {}}))
+
+    handlers = Handlers({WRITE_STREAM: grpc.stream_stream_rpc_method_handler(write)})
+    method = with_rates(handlers, Limited(mode="enforcing", write_rate=5).rates, for_clients=False).methods[WRITE_STREAM]
+    context = SimpleNamespace(peer=lambda: "ipv4:10.0.0.1:5", invocation_metadata=lambda: ((CLIENT_KEY, client),))
+    passed = len([None async for _ in method.stream_stream(None, context)])
+    assert passed < 100 if client else passed == 100
