@@ -23,6 +23,7 @@
 ``doors``          the doors of the process, and which services each of them offers; with ``public_door``, the gRPC port for clients
 ``http_rules``     the rules of the HTTP API at that port; with ``http_counterparts``, the HTTP requests that match each method
 ``default_token``  calls without a token at that port; ends their streams when the token changes
+``door_rights``    asks a catalog about the tokens that call gossip; ``operators_servicer`` passes it those that call consensus
 ``gossip_servicer``  GossipService for clients: shows what their token may read
 ``process``        starts all roles in order, runs them, stops them in reverse; with ``open_files``, a warning at the limit
 ``supervision``    notifies the service manager (systemd)
