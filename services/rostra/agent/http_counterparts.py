@@ -113,6 +113,7 @@ _ROWS: Final[Mapping[str, Mapping[str, Row]]] = {
     "AclReplicationService": {"WatchAclRecords": "GET /v1/acl/*", "GetAclReplication": "GET /v1/acl/replication"},
     "AclService": {
         "BootstrapAcl": "PUT /v1/acl/bootstrap",
+        "BootstrapAclWithSecret": "PUT /v1/acl/bootstrap",
         "ResolveAclToken": "GET /v1/acl/token/self",
         "SetAclRecord": _of_new_record,
         "CloneAclToken": "PUT /v1/acl/token/*",
@@ -153,6 +154,7 @@ _ROWS: Final[Mapping[str, Mapping[str, Row]]] = {
         "GetServers": "GET /v1/operator/raft/configuration",
         "RemoveServer": "DELETE /v1/operator/raft/peer",
         "HandOverLeadership": "POST /v1/operator/raft/transfer-leader",
+        "AuthorizeOperation": "PUT /v1/operator/keyring, PUT /v1/agent/force-leave/*",
         "UpdateCoordinate": "PUT /v1/coordinate/update",
         "ListNodeCoordinates": "GET /v1/coordinate/nodes",
         "FireEvent": "PUT /v1/event/fire/*",

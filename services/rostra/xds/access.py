@@ -20,7 +20,9 @@ class Access:
 
     def reader_for(self, token: str) -> Reader:
         """The views as the token may see them."""
-        return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns()) if self._callers.is_on else self._reader
+        if not token and not self._callers.is_on:
+            return self._reader
+        return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns())
 
     def refusal(self, token: str, service: str) -> str:
         """Why the token can find no instance of the service; empty if it can. The answer does not depend on whether the service exists."""

@@ -19,6 +19,7 @@ from rostra.rpc.forward import SERVICES
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.rated_methods import OPERATIONS
 from rostra.rpc.rates import Operation
+from rostra.rpc.who_may_call import Listener, offered
 from rostra.v1 import acl_pb2, catalog_stream_pb2, command_pb2, dns_pb2, keys_pb2
 from rostra.v1.catalog_stream_pb2 import Subscribe, Topic, WatchRequest, Write, WriteBatch, WriteRequest
 
@@ -27,10 +28,7 @@ METHODS = {
     for service in (*SERVICES.values(), *dns_pb2.DESCRIPTOR.services_by_name.values())
     for method in service.methods
 }
-NOT_PUBLIC = {
-    f"/rostra.v1.GossipService/{name}"
-    for name in ("Join", "Leave", "ForceLeave", "ReportMissing", "SetTags", "SendUserEvent", "ListKeys", "ChangeKey")
-}
+NOT_PUBLIC = METHODS.keys() - offered(Listener.GRPC_PORT).keys()
 KEYS, STREAMS = "/rostra.v1.KeyValueService/", "/rostra.v1.CatalogStreamService/"
 WRITERS = "-allow-write-http-from=10.0.0.0/8"
 STRANGER = "ipv4:192.0.2.1:5"
@@ -121,6 +119,10 @@ def samples(path: str) -> Iterator[Any]:
 
 def subscription(kind: Any, name: str) -> WatchRequest:
     return WatchRequest(subscribe=Subscribe(topic=Topic(kind=kind, name=name)))
+
+
+def test_every_method_that_the_port_offers_has_a_row() -> None:
+    assert {path for path in offered(Listener.GRPC_PORT) if not path.startswith("/grpc.")} <= COUNTERPARTS.keys()
 
 
 @pytest.mark.parametrize("path", sorted(METHODS.keys() - NOT_PUBLIC))
