@@ -18,7 +18,6 @@ from rostra.agent.datacenters import DatacenterViews, LimitedDatacenters
 from rostra.agent.keys import CatalogKeys, CatalogSessions
 from rostra.agent.members import RaftByConsensus, RaftByGossip, RemoteServers, ServersByGossip
 from rostra.agent.parts import ServersPart, ViewsPart
-from rostra.agent.programs import ForwardedPrograms
 from rostra.agent.queries import CatalogQueries
 from rostra.agent.snapshots import CatalogSnapshots
 from rostra.config import Settings
@@ -32,7 +31,7 @@ from rostra.role_clients.dns import DnsClient
 from rostra.role_clients.events import EventClient
 from rostra.rpc.caller import TOKEN
 from rostra.tls.contexts import server_context
-from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc, registration_pb2_grpc
+from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc
 from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
 from rostra.views.limited_reader import LimitedReader
@@ -214,18 +213,18 @@ def _add_dns_workers(assembly: Assembly) -> None:
 
 def _build_xds(assembly: Assembly) -> Assignments:
     """Builds the control plane for gRPC clients, which the public gRPC port offers."""
+    from rostra.xds.access import Access
     from rostra.xds.assignments import Assignments
     from rostra.xds.names import Names
     from rostra.xds.servicer import DiscoveryServicer
 
     hub, dns = assembly.hub, assembly.settings.dns
     assert hub is not None
-
-    def reader_for(token: str) -> Reader:
-        return LimitedReader(hub, hub.callers, lambda: token) if hub.callers.is_on else hub
-
+    access = Access(hub, hub.callers, lambda: assembly.tokens.for_dns if assembly.tokens is not None else "")
     names = Names(assembly.identity.datacenter, (dns.domain, dns.alt_domain))
-    assignments = Assignments(hub, reader_for, names, only_passing=dns.only_passing)
+    assignments = Assignments(hub, access.reader_for, names, only_passing=dns.only_passing, refusal=access.refusal)
+    if assembly.tokens is not None:
+        assembly.tokens.listen(assignments.tokens_changed)
     DiscoveryServicer(assignments, has_access_control=hub.callers.is_on).add_to(assembly.wiring.handlers)
     assembly.parts.append(assignments)
     return assignments
@@ -250,8 +249,6 @@ def _build_gateway(assembly: Assembly) -> None:
     catalogs = assembly.catalogs
     assert catalogs is not None
     current = CurrentCatalog(assembly.upstreams, hub)
-    if settings.roles.catalog_by_gossip and not wiring.is_here("catalog"):
-        wiring.handlers.add(registration_pb2_grpc.add_RegistrationServiceServicer_to_server, ForwardedPrograms(current))
     dns = DnsClient(wiring.in_process)
     role = GatewayRole(
         reader=hub,

@@ -53,7 +53,6 @@ SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
     ),
     "local": ("AgentService", "EventService"),
     "dns": ("DnsService",),
-    "servers": ("RegistrationService",),  # on a client agent, which forwards it to them
 }
 
 

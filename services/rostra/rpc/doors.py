@@ -22,7 +22,6 @@ from grpc_reflection.v1alpha import reflection
 
 from rostra.errors import AddressTaken, NotFound, RostraError
 from rostra.listening import Ownership, refusal, remove_stale_socket
-from rostra.rpc.caller import DEFAULT_TOKEN
 from rostra.rpc.handlers import Handlers
 from rostra.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
 from rostra.rpc.targets import only_its_family, to_grpc
@@ -66,12 +65,11 @@ class Door:
         *,
         ownership: Ownership = OF_OWNER,
         is_optional: bool = False,
-        default_token: Callable[[], str] | None = None,
         max_connections: int = 0,
     ) -> None:
         """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
-        ``is_optional``, a TCP address that another process uses only causes a warning. Calls without a token act for ``default_token``;
-        None: for the anonymous one. Connections beyond ``max_connections``, if that is not 0, are closed at once."""
+        ``is_optional``, a TCP address that another process uses only causes a warning. Connections beyond ``max_connections``, if that
+        is not 0, are closed at once."""
         self.name = name
         self._ownership = ownership
         self._is_optional = is_optional
@@ -79,7 +77,6 @@ class Door:
         self._credentials = credentials
         self.addresses = tuple(addresses)
         self._handlers = handlers
-        self._interceptors = [_DefaultToken(default_token)] if default_token is not None else None
         self._readiness = readiness
         self._max_connections = max_connections
         self._server: aio.Server | None = None
@@ -89,7 +86,7 @@ class Door:
         options: list[tuple[str, int]] = [*_OPTIONS]
         if self._max_connections and self.addresses:  # gRPC counts for each address
             options.append(("grpc.max_allowed_incoming_connections", max(1, self._max_connections // len(self.addresses))))
-        self._server = aio.server(interceptors=self._interceptors, options=options, maximum_concurrent_rpcs=10_000)
+        self._server = aio.server(options=options, maximum_concurrent_rpcs=10_000)
         handlers = Handlers()
         handlers.merge(self._handlers)
         health = Handlers()
@@ -169,19 +166,6 @@ class _Table(grpc.GenericRpcHandler):
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
         return self._methods.get(handler_call_details.method)
-
-
-class _DefaultToken(aio.ServerInterceptor):
-    """Sets the token of calls that have none."""
-
-    def __init__(self, secret: Callable[[], str]) -> None:
-        self._secret = secret
-
-    async def intercept_service(
-        self, continuation: Callable[[grpc.HandlerCallDetails], Awaitable[Any]], handler_call_details: grpc.HandlerCallDetails
-    ) -> Any:
-        DEFAULT_TOKEN.set(self._secret())
-        return await continuation(handler_call_details)
 
 
 class _Health(health_pb2_grpc.HealthServicer):
