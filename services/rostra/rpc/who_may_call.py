@@ -197,6 +197,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     },
     "rostra.v1.AclService": {
         "BootstrapAcl": _everywhere(Anybody("it makes the first token, once")),
+        "BootstrapAclWithSecret": _everywhere(Anybody("it makes the first token, once")),
         "ResolveAclToken": _everywhere(Anybody("the holder of a secret may know what it allows")),
         "LoginAcl": _everywhere(Anybody("the credentials of another system are the right")),
         "LogoutAcl": _everywhere(Anybody("it removes the token that calls it")),

@@ -270,7 +270,7 @@ def test_consensus_without_the_acl_block_follows_its_catalog_and_a_plain_role_do
         assert call(address, f"{CONSENSUS}Propose") == REFUSED
         assert call(address, f"{CONSENSUS}GetConfiguration") == "UNAVAILABLE"
         processes[0].kill()
-        processes.append(Running(prepared_rostra(), tmp_path / "again", [*shared, "-roles=consensus"]))
+        processes.append(Running(prepared_rostra(), tmp_path / "again", [*shared, "-roles=gossip,consensus"]))
         eventually(lambda: call(address, f"{CONSENSUS}GetStatus") == "OK", 30, "consensus runs again")
         assert call(address, f"{CONSENSUS}Propose") == REFUSED
     finally:
