@@ -21,6 +21,7 @@ from rostra.model.members import MemberStatus
 from rostra.model.servers import is_server, server_address
 from rostra.role_clients.access import AccessClient
 from rostra.role_clients.calls import answer_of
+from rostra.role_clients.catalog_stream import CatalogStreamClient
 from rostra.rpc.who_may_call import Right
 from rostra.v1 import acl_replication_pb2, acl_replication_pb2_grpc
 
@@ -41,11 +42,15 @@ class DoorRights:
         self._acl = assembly.settings.acl
         self._watch: asyncio.Task[None] | None = None
         wiring = assembly.wiring
-        self.is_on = self._acl.enabled
-        self.may_change = not self.is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
+        self._is_on = self._acl.enabled
+        self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
         self._note = assembly.path / NOTE if assembly.path is not None else None
         if self.may_change and self._note is not None:
-            self.is_on = self._note.exists()
+            self._is_on = self._note.exists()
+
+    @property
+    def is_on(self) -> bool:
+        return self._is_on or self._assembly.is_catalog_closed()
 
     async def start(self) -> None:
         if self.may_change:
@@ -100,7 +105,10 @@ class DoorRights:
         try:
             await answer_of(stub.GetAclReplication(acl_replication_pb2.GetAclReplicationRequest(), timeout=LOOK_S))
         except Unsupported:
-            await self._switch(is_on=False)
+            catalog = CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
+            with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed
+                async with catalog.write() as stream:
+                    await self._switch(is_on=bool(stream.refusal))
         except RostraError:
             pass
         else:
@@ -109,7 +117,7 @@ class DoorRights:
     async def _switch(self, *, is_on: bool) -> None:
         if is_on == self.is_on:
             return
-        self.is_on = is_on
+        self._is_on = is_on
         if self._note is not None:
             with contextlib.suppress(OSError):  # on a full disk, only the next start is less safe
                 await asyncio.to_thread(partial(replace_file, self._note, b"") if is_on else self._note.unlink)

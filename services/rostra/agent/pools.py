@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from rostra.access.modes import NODE_TAG
 from rostra.config import Settings
 from rostra.config.durations import format_duration
 from rostra.config.settings import GossipTiming
@@ -48,6 +49,8 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             tags["bootstrap"] = "1"
         elif settings.server.bootstrap_expect > 1:
             tags["expect"] = str(settings.server.bootstrap_expect)
+    if settings.acl.enabled and not settings.acl.report_only:
+        tags[NODE_TAG] = "1"
     if settings.join.advertise_reconnect_timeout_s:
         tags[RECONNECT_TIMEOUT_TAG] = format_duration(settings.join.advertise_reconnect_timeout_s)
     return tags

@@ -53,10 +53,11 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     """Returns the services of port 8502 and their readiness: the public services, in this process or forwarded to another one."""
     wiring, hub = assembly.wiring, assembly.hub
     handlers, ready = Handlers(), dict(here)
+    is_enforced = assembly.settings.acl.enabled and not assembly.settings.acl.report_only  # then only a catalog that the views accept
     for role in FORWARDED_ROLES:
         if wiring.is_here(role):
             continue
-        if role == "catalog" and (assembly.settings.roles.catalog_by_gossip or len(wiring.addresses(role)) > 1):
+        if role == "catalog" and (assembly.settings.roles.catalog_by_gossip or len(wiring.addresses(role)) > 1 or is_enforced):
             assert assembly.upstreams is not None
             assert hub is not None
             current = CurrentCatalog(assembly.upstreams, hub)
@@ -66,7 +67,7 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
             handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.channel(role))))
             ready |= readiness(SERVICES_OF[role], wiring.channel(role))
     handlers.merge(wiring.handlers)
-    if hub is not None and hub.callers.is_on and wiring.reaches("gossip"):
+    if hub is not None and wiring.reaches("gossip"):
         gossip = PublicGossip(wiring.channel("gossip"), hub.callers, assembly.identity.name)  # type: ignore[abstract] # only public methods
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
     shown = guarded(handlers, Listener.GRPC_PORT)

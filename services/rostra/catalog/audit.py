@@ -173,7 +173,7 @@ def _word(outcome: CommandOutcome) -> str:
         case None if outcome.transaction is not None and outcome.transaction.errors:
             return "failed"
         case None:
-            return "applied"
+            return "applied" if outcome.index else "permitted"  # an agent does it, through gossip
         case PermissionDenied():
             return "refused"
         case UnknownOutcome():

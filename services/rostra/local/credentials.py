@@ -47,7 +47,7 @@ ANONYMOUS: Final = Credentials()
 
 
 class CredentialRules:
-    """Without ``tokens``, access control is off, and all entries have the same credentials."""
+    """Without ``tokens``, the agent has none of its own: an entry has only the token that made it."""
 
     def __init__(self, tokens: OwnTokens | None) -> None:
         self._tokens = tokens
@@ -60,13 +60,13 @@ class CredentialRules:
         """``own``: the token that made the registration; empty: none. ``is_defined``: a configuration file has made it."""
         tokens = self._tokens
         if tokens is None:
-            return ANONYMOUS
+            return _first_to_last(own, "", is_bound=bool(own))
         first = own or (tokens.for_definitions if is_defined else tokens.for_requests)
         return _first_to_last(first, tokens.for_agent, tokens.for_requests, is_bound=bool(own))
 
     def for_removal(self, own: str) -> Credentials:
         tokens = self._tokens
-        return _first_to_last(own, tokens.for_agent, tokens.for_requests) if tokens is not None else ANONYMOUS
+        return _first_to_last(own, tokens.for_agent, tokens.for_requests) if tokens is not None else _first_to_last(own, "")
 
 
 def _first_to_last(*secrets: str, is_bound: bool = False) -> Credentials:

@@ -66,7 +66,7 @@ class LocalRole:
             store=LocalStore(settings.folder),
             ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None),
             reader=reader,
-            writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None and callers.is_on else writer,
+            writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,
             rng=rng,
             check_update_interval_s=settings.check_update_interval_s,
             tokens=tokens,

@@ -90,7 +90,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
         self._driver = driver
         self._agent = agent
         self._tokens = tokens
-        self._callers = callers if callers is not None and callers.is_on else None
+        self._callers = callers
         self._with_scripts = with_scripts
 
     async def GetSelf(self, request: agent_pb2.GetSelfRequest, context: Any) -> agent_pb2.GetSelfResponse:

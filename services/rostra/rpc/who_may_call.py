@@ -138,6 +138,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "GetServers": _everywhere(Token("operator:read")),
         "RemoveServer": _everywhere(Token("operator:write")),
         "HandOverLeadership": _everywhere(Token("operator:write")),
+        "AuthorizeOperation": _everywhere(Token("keyring:read")),
         "UpdateCoordinate": _everywhere(Token("node:write")),
         "ListNodeCoordinates": _everywhere(Token("node:read")),
         "FireEvent": _everywhere(Token("event:write")),

@@ -135,15 +135,16 @@ async def test_each_service_is_written_with_its_token_and_the_node_with_that_of_
     assert bench.guarded.readers == {"agent"}
 
 
-async def test_without_access_control_all_go_in_one_write() -> None:
-    cluster = GuardedCluster()
+@pytest.mark.parametrize("token", ["", "own"])
+async def test_an_agent_without_tokens_passes_on_that_of_a_registration(token: str) -> None:
+    cluster = GuardedCluster(own=ALL)
     cluster.rights[""] = {ALL}
     bench = GuardedBench(cluster)
     bench.push = Push(bench.state, cluster, cluster, SimpleNamespace(uniform=lambda low, high: low), check_update_interval_s=300)
     for name in ("web", "api"):
-        bench.register(name, f"of_{name}")
+        bench.register(name, token)
     await bench.until(lambda: bench.push.synced)
-    assert cluster.log == [("", ["node"]), ("", ["api", "web"])]
+    assert cluster.log == [("", ["node"]), (token, ["api", "web"])]
 
 
 async def test_one_that_is_refused_delays_no_other_and_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:

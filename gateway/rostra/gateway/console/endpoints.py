@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
+from rostra.access.caller import unrestricted
 from rostra.access.levels import Resource
 from rostra.gateway.answer import VARY, Answer, Header, StreamedAnswer
 from rostra.gateway.catalog import render_encoded
@@ -73,7 +74,8 @@ class ConsoleEndpoints:
         caller = request.rights.caller
         # Which locks a token sees may depend on the right to list keys, which a visible set does not include.
         question = name, _shared(request.parameters), caller.visible_set(*READ), caller.permissions.digest() if name == "locks" else ""
-        events = await self._watches.stream(name, question, partial(source, request), request.rights)
+        unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
+        events = await self._watches.stream(name, (question, unchecked), partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedAnswer(STREAM_HEADERS, plain(events))
