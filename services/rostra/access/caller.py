@@ -86,6 +86,26 @@ class ReportingCaller(Caller):
         return unrestricted().visible_set(*resources)
 
 
+class JointCaller(Caller):
+    """A token whose secret has further rights in this process. It is allowed what ``token`` or ``further`` is."""
+
+    __slots__ = ("_further", "_token")
+
+    def __init__(self, token: Caller, further: Caller) -> None:
+        super().__init__(token.accessor_id, token.permissions)
+        self._token = token
+        self._further = further
+
+    def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
+        return self._further.allows(resource, level, name) or self._token.allows(resource, level, name)
+
+    def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
+        return self._further.allows_all(resource, level, prefix) or self._token.allows_all(resource, level, prefix)
+
+    def visible_set(self, *resources: Resource) -> str:
+        return f"{self._token.visible_set(*resources)}+{self._further.visible_set(*resources)}"
+
+
 @cache
 def unrestricted() -> Caller:
     """The caller of every request while access control is off."""

@@ -122,7 +122,7 @@ class AgentTokens:
             return
         self._tokens = tokens
         if self.recovery in [secret for slot, secret in tokens.items() if secret and slot != "agent_recovery"]:
-            log.warning("the recovery token has the secret of another token: give it one of its own")
+            log.warning("the recovery token has the secret of another token, which can therefore operate this agent")
         for changed in tuple(self._listeners):
             changed()
 

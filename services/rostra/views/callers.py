@@ -11,7 +11,7 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final, Protocol, TypeVar
 
-from rostra.access.caller import UNKNOWN_TOKEN, Caller, ReportingCaller, unrestricted
+from rostra.access.caller import UNKNOWN_TOKEN, Caller, JointCaller, ReportingCaller, unrestricted
 from rostra.access.grants import Grants
 from rostra.access.levels import Level, Resource
 from rostra.access.permissions import Permissions, Policy
@@ -85,18 +85,26 @@ EVERYBODY: Final = Rights(unrestricted(), {})
 
 
 class RecoveryRights(Rights):
-    """What the recovery token permits: to operate the agent of ``node``, and to see all nodes that this agent knows. The catalog does not
-    know this token, so it shows no topic."""
+    """What the recovery token permits by itself: to operate the agent of ``node``, and to see all nodes that this agent knows. These rights
+    show no topic. ``unanswered_ns`` is the time at which no server answered about the secret; 0: the catalog does not know it."""
 
-    __slots__ = ()
+    __slots__ = ("node", "unanswered_ns")
 
     def __init__(self, node: str) -> None:
         rules = [Rule(Resource.AGENT, node, False, Level.WRITE), Rule(Resource.NODE, "", True, Level.READ)]
         permissions = Permissions([Policy("recovery token", rules)], datacenter="", default=Level.DENY)
         super().__init__(Caller("recovery token", permissions), {TopicKind.NODES: "recovery token"})
+        self.node = node
+        self.unanswered_ns = 0
 
     def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
-        raise PermissionDenied(UNKNOWN_TOKEN)
+        raise PermissionDenied(UNREACHABLE if self.unanswered_ns else UNKNOWN_TOKEN)
+
+    def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> Rights:
+        """The rights of a token of the catalog that has the same secret. It sees only its own topics."""
+        rights = Rights(JointCaller(caller, self.caller), visible)
+        rights.scope += self.scope
+        return rights
 
 
 class Views(Protocol):
@@ -136,14 +144,15 @@ class Callers:
         """Secrets by their digest, for the subscriptions of their topics."""
         self._holders: dict[tuple[TopicKind, str], str] = {}
         """A secret for each visible set."""
-        self._recovery: dict[str, Rights] = {}
+        self._recovery: dict[str, RecoveryRights] = {}
         """The rights of the recovery token, if there is one."""
 
     def set_recovery(self, secret: str, node: str) -> None:
         """Makes ``secret`` the recovery token for the agent of ``node``; empty: there is none. It works without a server. If another token
-        has the same secret, this one counts."""
+        has the same secret, the secret has the rights of both."""
         former, self._recovery = self._recovery, {secret: RecoveryRights(node)} if secret else {}
-        self._forget(secret)
+        for each in (*former, *self._recovery):
+            self._forget(each)
         for rights in former.values():
             rights.end()
 
@@ -157,8 +166,6 @@ class Callers:
         """The rights of a token, if they are known. None: await ``rights``."""
         if not self.is_on:
             return EVERYBODY
-        if secret in self._recovery:
-            return self._recovery[secret]
         known = self._known.get(secret)
         return None if known is None else known[0]
 
@@ -175,6 +182,25 @@ class Callers:
 
     async def rights(self, secret: str) -> Rights:
         """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired."""
+        return self.rights_now(secret) or await (self._recovery_rights if secret in self._recovery else self._catalog_rights)(secret)
+
+    async def _recovery_rights(self, secret: str) -> Rights:
+        """Asks the catalog, which may know the secret too. After a question without an answer, requests do not wait for the next one until
+        this process has a server, and ``ASK_S`` has passed."""
+        alone = self._recovery[secret]
+        if alone.unanswered_ns and (not self._views.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):
+            return alone
+        try:
+            if (rights := await self._catalog_rights(secret)) is not EVERYBODY:
+                return rights
+            is_answered = False
+        except (PermissionDenied, Unavailable, Timeout) as error:
+            is_answered = str(error) == UNKNOWN_TOKEN
+        alone.unanswered_ns = 0 if is_answered else self._clock_ns()
+        return alone if alone.is_current else await self.rights(secret)
+
+    async def _catalog_rights(self, secret: str) -> Rights:
+        """Asks the catalog about a token, unless its rights are known."""
         while (found := self.rights_now(secret)) is None:
             topic = token_topic(digest(secret or ANONYMOUS_SECRET))
             self._asked[topic.name] = secret
@@ -235,6 +261,9 @@ class Callers:
         caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
         visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
         rights = Rights(caller, visible)
+        if (alone := self._recovery.get(secret)) is not None:
+            rights = alone.added_to(caller, visible)
+            self.set_recovery(secret, alone.node)  # ends the rights that the secret had by itself
         self._forget(secret)
         if len(self._known) >= MAX_TOKENS:
             self._forget(next(iter(self._known)))
