@@ -31,9 +31,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from rostra.model.hidden import without_credentials
+
 
 class RostraError(Exception):
-    """The base class. ``str(error)`` is one line for a person."""
+    """The base class. ``str(error)`` is one line for a person, without the credentials of a URL that it names."""
+
+    def __str__(self) -> str:
+        return without_credentials(super().__str__())
 
 
 class BadRequest(RostraError):

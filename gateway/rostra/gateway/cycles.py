@@ -29,6 +29,7 @@ from rostra.gateway.answer import (
 )
 from rostra.gateway.compression import LARGE_BYTES
 from rostra.gateway.read import Read
+from rostra.gateway.request_log import without_secrets
 from rostra.gateway.slices import can_park, has_turn, is_quick
 from rostra.model.consistency import Consistency
 from rostra.views.callers import EVERYBODY, Rights
@@ -70,7 +71,7 @@ class ApplicationCycle(RequestResponseCycle):
             if self.response_started and not self.response_complete:
                 self.transport.close()  # the answer is incomplete and must not look complete
         except Exception:
-            log.exception("request failed", extra={"method": self.scope["method"], "path": self.scope["path"]})
+            log.exception("request failed", extra={"method": self.scope["method"], "path": without_secrets(self.scope["path"])})
             if not self.response_started:
                 await self.send({"type": "http.response.start", "status": 500, "headers": [TEXT]})
                 await self.send({"type": "http.response.body", "body": b"internal error", "more_body": False})

@@ -19,6 +19,7 @@ from rostra.gateway.answer import CHUNKED, CLOSES, KEEPS, UNTIL_CLOSED, Answer, 
 from rostra.gateway.app import is_redirected
 from rostra.gateway.compression import MIN_BYTES, accepts_gzip, compressed
 from rostra.gateway.request import NO_PARAMETERS, Parameters, Request
+from rostra.gateway.request_log import without_secrets
 from rostra.model.catalog import Command
 from rostra.rpc.first_step import run_first_step
 from rostra.rpc.time_slices import begin_request, may_begin_request
@@ -172,7 +173,7 @@ class WriteCycle:
         """A ``RostraError`` becomes its answer; any other exception is logged and becomes 500."""
         if isinstance(error, RostraError):
             return error_answer(error)
-        log.error("request failed", exc_info=error, extra={"method": self._route.method, "path": self._path})
+        log.error("request failed", exc_info=error, extra={"method": self._route.method, "path": without_secrets(self._path)})
         return error_answer(RostraError("internal error"))
 
     def _answer(self, answer: Answer) -> None:

@@ -9,12 +9,16 @@ import time
 from typing import Final, NamedTuple
 
 from rostra.model.addresses import host_port
+from rostra.model.hidden import HIDDEN
 from rostra.telemetry.frequent import FrequentEvent
 
 FINISHED: Final = FrequentEvent(
     logging.getLogger("rostra.gateway.http"), "request finished", "method", "url", "from", "status", "latency_ms"
 )
-_TOKEN: Final = re.compile(rb"([?&]token=)[^&]*")
+_SECRET_IN_PATH: Final = re.compile(r"(?i)(/acl/+(?:token|info|destroy|clone)/+)(?!self(?:[?/]|\Z))[^/?]+")
+"""Old clients name a token by its secret, and people confuse the secret with the accessor ID."""
+_SECRET_IN_QUERY: Final = re.compile(r"(?i)([?&;](?=[^=&;?]*?(?:token|secret|passw|note|%))[^=&;?]*=|[?&]filter=(?=[^&?]*?secret))[^&]*")
+"""Also parameters that are misspelled, and so have no effect. ``note`` is the output of a check."""
 
 
 class StartedRequest(NamedTuple):
@@ -48,7 +52,7 @@ class RequestLog:
         FINISHED.write(
             (
                 method.decode("latin-1"),
-                _without_token(url).decode("latin-1"),
+                without_secrets(url.decode("latin-1")),
                 host_port(*client) if client else "unix",
                 int(head[9:12]),
                 round((ended - began) * 1000, 3),
@@ -57,5 +61,8 @@ class RequestLog:
         )
 
 
-def _without_token(url: bytes) -> bytes:
-    return _TOKEN.sub(rb"\1<hidden>", url) if b"token=" in url else url
+def without_secrets(target: str) -> str:
+    """The path and query of a request, for the log."""
+    if "=" in target:
+        target = _SECRET_IN_QUERY.sub(rf"\1{HIDDEN}", target)
+    return _SECRET_IN_PATH.sub(rf"\1{HIDDEN}", target)

@@ -2,6 +2,7 @@
 
 Text: ``2026-01-02T03:04:05.678Z [INFO]  raft: election won: term=2 tally=1``. A logger's name loses its leading ``rostra.``.
 Taps receive formatted lines in a bounded queue, for ``rostra monitor``.
+No line has the credentials of a URL, and no traceback has the token of the request that failed.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ from typing import Any, Final
 
 import msgspec
 
+from rostra.model.hidden import HIDDEN, without_credentials
 from rostra.process_limits import shared_opener
+from rostra.rpc.caller import TOKEN
 
 TRACE: Final = 5
 TAP_LINES: Final = 512
@@ -58,7 +61,7 @@ def _fields(record: logging.LogRecord) -> dict[str, Any]:
 
 def _quoted(value: object) -> str:
     """Formats the value of a field. ``true``, ``false`` and ``none`` are spelled as in ``rostra info``."""
-    text = str(value).lower() if value is None or isinstance(value, bool) else str(value)
+    text = str(value).lower() if value is None or isinstance(value, bool) else without_credentials(str(value))
     return f'"{text}"' if not text or " " in text or '"' in text else text
 
 
@@ -80,6 +83,13 @@ class FormattedLines(logging.LogRecord):
         super().__init__("rostra", level, "", 0, "\n".join(lines), None, None)
 
 
+def _traceback(formatter: logging.Formatter, record: logging.LogRecord) -> str:
+    """The text of an unexpected exception may quote any argument. A record is formatted in the task that has logged it."""
+    assert record.exc_info
+    text, secret = without_credentials(formatter.formatException(record.exc_info)), TOKEN.get()
+    return text.replace(secret, HIDDEN) if secret else text
+
+
 class TextFormatter(logging.Formatter):
     """Formats a record as one line for people, followed by the traceback if there is one."""
 
@@ -87,7 +97,7 @@ class TextFormatter(logging.Formatter):
         if isinstance(record, FormattedLines):
             return str(record.msg)
         line = text_line(record.created, record.levelno, record.name, record.getMessage(), _fields(record).items())
-        return f"{line}\n{self.formatException(record.exc_info)}" if record.exc_info else line
+        return f"{line}\n{_traceback(self, record)}" if record.exc_info else line
 
 
 class JsonFormatter(logging.Formatter):
@@ -102,8 +112,9 @@ class JsonFormatter(logging.Formatter):
             "@timestamp": _stamp(record.created),
         }
         if record.exc_info:
-            entry["@exception"] = self.formatException(record.exc_info)
-        entry |= _fields(record)
+            entry["@exception"] = _traceback(self, record)
+        for name, value in _fields(record).items():
+            entry[name] = without_credentials(str(value)) if isinstance(value, str | Exception) else value
         try:
             return msgspec.json.encode(entry, enc_hook=str).decode()
         except (UnicodeEncodeError, OverflowError):  # half a character, or a number of more than 64 bits

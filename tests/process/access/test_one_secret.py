@@ -16,7 +16,7 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, keys_pb2, keys_pb2_grpc
 
 from ..harness.deployment import Deployment, durable_agent, six_processes
 from ..harness.waiting import eventually
-from .guarded import REFUSED, ask, status
+from .guarded import REFUSED, ROOT, Guarded, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -112,3 +112,24 @@ def test_a_token_that_becomes_the_recovery_token_keeps_its_rights_and_gains_only
         assert status(node, second, OWN) == 200
         node.start(60)
         eventually(lambda: rights(second) == [200, 200, REFUSED], 20, "the catalog is back")
+
+
+def test_on_a_client_the_secret_stays_the_recovery_token_without_servers(fleet: Guarded) -> None:
+    token = fleet.create('key_prefix "" { policy = "write" }')
+    clients = [fleet.nodes["extend-cache"], fleet.nodes["deny"]]
+    for client in clients:
+        assert ask(client, ROOT, "/v1/agent/token/agent_recovery", {"Token": token.secret}, method="PUT").status_code == 200
+        assert ask(client, token.secret, KEY, method="PUT").status_code == 200
+        assert [status(client, token.secret, path) for path in (OWN, KEY, POLICIES)] == [200, 200, REFUSED]
+    assert status(fleet.nodes["allow"], token.secret, OWN) == REFUSED
+    for server in fleet.servers:
+        server.kill()
+    eventually(lambda: status(fleet.nodes["deny"], ROOT, OWN) == REFUSED, 20, "the client has lost its servers")
+    assert {status(client, token.secret, OWN) for client in clients} == {200}
+    fleet.start()
+    for client in clients:
+        eventually(lambda client=client: status(client, token.secret, KEY) == 200, 30, "the servers are back")
+    fleet.delete(token)
+    for client in clients:
+        eventually(lambda client=client: status(client, token.secret, KEY) == REFUSED, 20, "the token is gone")
+        assert status(client, token.secret, OWN) == 200

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from rostra.rpc.caller import acting_for
 from rostra.telemetry import logs, metrics  # noqa: F401 - metrics are there once they are imported
 from rostra.telemetry.report import log_metrics
 
@@ -123,3 +124,16 @@ def test_the_metrics_are_written_whatever_the_level_is(capsys: pytest.CaptureFix
     lines = capsys.readouterr().out.splitlines()
     assert any(" agent: metric: metric=rostra_loop_lag_seconds_count value=" in line for line in lines)
     assert all(" agent: metric: metric=" in line for line in lines)
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_no_line_has_credentials(capsys: pytest.CaptureFixture[str], as_json: bool) -> None:
+    logs.configure("info", as_json=as_json)
+    error = ValueError("s3cret is no metadata for http://user:pw@h/")
+    with logs.tapped("info", as_json=as_json, notify=lambda: None) as tap, acting_for("s3cret"):
+        logging.getLogger("rostra.x").error(
+            "failed", extra={"output": "GET http://h/?key=pw", "reason": OSError("x://pw@h")}, exc_info=error
+        )
+    for text in (capsys.readouterr().out, *tap.take()[0]):
+        assert "ValueError: <hidden> is no metadata for http://<hidden>@h/" in text
+        assert "pw" not in text

@@ -1,6 +1,7 @@
 """HTTP check: 2xx is passing, 429 a warning, anything else critical. Redirects are followed unless ``disable_redirects`` is set.
 
 Only the head of the response decides the status. If the body is incomplete or hangs, the output has the part that arrived, as in Consul.
+The output is for everybody who may read the service, so it has no credentials of the URL.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 from rostra.local.checks.http_exchange import ExchangeError, Response, read_body, read_head, request_bytes
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, Tail, critical
 from rostra.model.catalog import CheckDefinition, HealthStatus
+from rostra.model.hidden import shown_url
 from rostra.version import VERSION
 
 MAX_REDIRECTS: Final = 10
@@ -33,6 +35,7 @@ class HttpCheck:
 
     def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int) -> None:
         self._url = definition.http
+        self._shown_url = shown_url(definition.http)
         self._host = definition.http.partition("://")[2].partition("/")[0]
         self._method = definition.method.upper() or "GET"
         self._headers = definition.header
@@ -45,24 +48,24 @@ class HttpCheck:
 
     async def run(self) -> Outcome:
         response = Response(Tail(self._limit))
-        url = self._url
         try:
             async with asyncio.timeout(self._timeout_s):
                 response = await self._follow(self._url, response)
         except TimeoutError:
             if not response.head_done:
-                return self._failed(url, "context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
+                return self._failed("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")
         except (DialError, ExchangeError) as error:
-            return self._failed(url, str(error))
+            return self._failed(str(error))
         except OSError as error:
-            return self._failed(url, f"read: {reason(error)}")
+            return self._failed(f"read: {reason(error)}")
         except ValueError as error:
-            return critical(f'parse "{url}": {error}')
-        output = f"HTTP {self._method} {self._url}: {response.status_line} Output: {response.tail.text}"
+            why = error if self._shown_url == self._url else "invalid URL"  # the error may quote a part of the password
+            return critical(f'parse "{self._shown_url}": {why}')
+        output = f"HTTP {self._method} {self._shown_url}: {response.status_line} Output: {response.tail.text}"
         return Outcome(status_of(response.status), output)
 
-    def _failed(self, url: str, why: str) -> Outcome:
-        return critical(f'{self._method.capitalize()} "{url}": {why}')
+    def _failed(self, why: str) -> Outcome:
+        return critical(f'{self._method.capitalize()} "{self._shown_url}": {why}')
 
     async def _follow(self, url: str, response: Response) -> Response:
         """Sends the request and follows redirects. ``response`` always has the last response, even if it is incomplete."""

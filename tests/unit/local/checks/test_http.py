@@ -39,7 +39,7 @@ async def check(url: str, *, limit: int = 4096, timeout_s: float = 30.0, **defin
 async def test_the_status_decides(line: str, status: HealthStatus) -> None:
     async with answering(f"HTTP/1.1 {line}\r\nContent-Length: 0\r\n\r\n".encode()) as port:
         url = f"http://127.0.0.1:{port}/health?deep=1"
-        assert await check(url) == Outcome(status, f"HTTP GET {url}: {line} Output: ")
+        assert await check(url) == Outcome(status, f"HTTP GET {url.replace('deep=1', 'deep=<hidden>')}: {line} Output: ")
 
 
 @pytest.mark.parametrize(
