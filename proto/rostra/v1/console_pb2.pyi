@@ -688,12 +688,15 @@ class GetOverviewResponse(_message.Message):
     PROBLEM_COUNT_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
     WELL_SINCE_MS_FIELD_NUMBER: _builtins.int
+    HIDES_KEYS_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the answering server, in milliseconds since 1970."""
     problem_count: _builtins.int
     """Number of problems, whatever was returned."""
     well_since_ms: _builtins.int
     """Since when there has been no problem, in milliseconds since 1970; 0: there is one, or it is unknown."""
+    hides_keys: _builtins.bool
+    """The token may not list all keys, so changes of keys may be missing."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Freshness and index."""
@@ -727,10 +730,11 @@ class GetOverviewResponse(_message.Message):
         problem_count: _builtins.int = ...,
         changes: _abc.Iterable[Global___Change] | None = ...,
         well_since_ms: _builtins.int = ...,
+        hides_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "nodes", b"nodes", "services", b"services"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "meta", b"meta", "nodes", b"nodes", "now_ms", b"now_ms", "problem_count", b"problem_count", "problems", b"problems", "services", b"services", "well_since_ms", b"well_since_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "hides_keys", b"hides_keys", "meta", b"meta", "nodes", b"nodes", "now_ms", b"now_ms", "problem_count", b"problem_count", "problems", b"problems", "services", b"services", "well_since_ms", b"well_since_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1036,12 +1040,15 @@ class ListChangesResponse(_message.Message):
     ROWS_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
     PER_STEP_FIELD_NUMBER: _builtins.int
+    HIDES_KEYS_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the answering server, in milliseconds since 1970."""
     reaches_ms: _builtins.int
     """The server remembers all changes since this time, in milliseconds since 1970."""
     next: _builtins.int
     """For before_index; 0: this was the last part."""
+    hides_keys: _builtins.bool
+    """The token may not list all keys, so changes of keys may be missing."""
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
         """Freshness and index."""
@@ -1063,10 +1070,11 @@ class ListChangesResponse(_message.Message):
         rows: _abc.Iterable[Global___Change] | None = ...,
         next: _builtins.int = ...,
         per_step: _abc.Iterable[_builtins.int] | None = ...,
+        hides_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "now_ms", b"now_ms", "per_step", b"per_step", "reaches_ms", b"reaches_ms", "rows", b"rows"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_keys", b"hides_keys", "meta", b"meta", "next", b"next", "now_ms", b"now_ms", "per_step", b"per_step", "reaches_ms", b"reaches_ms", "rows", b"rows"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -20,12 +20,14 @@ _IN_CATALOG: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.Q
 
 class Caller:
     """``accessor_id`` names the token. Every decision about a request is made by one of these methods. ``may_write_all``: it may write
-    everything in the catalog, so a write needs no closer look."""
+    everything in the catalog, so a write needs no closer look. ``list_level`` is what it needs on a key to learn its name: ``LIST`` under
+    the key list policy, which only the catalog knows."""
 
-    __slots__ = ("accessor_id", "may_write_all", "permissions")
+    __slots__ = ("accessor_id", "list_level", "may_write_all", "permissions")
 
-    def __init__(self, accessor_id: str, permissions: Permissions) -> None:
+    def __init__(self, accessor_id: str, permissions: Permissions, list_level: Level = Level.READ) -> None:
         self.accessor_id = accessor_id
+        self.list_level = list_level
         self.permissions = permissions
         self.may_write_all = all(permissions[resource].allows_all("", Level.WRITE) for resource in _IN_CATALOG)
 
@@ -51,8 +53,9 @@ class Caller:
             raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names that begin with it")
 
     def visible_set(self, *resources: Resource) -> str:
-        """Names what may be read of these resources. Callers with the same one may share an answer."""
-        return self.permissions.visible_set(*resources)
+        """Names what may be read and listed of these resources. Callers with the same one may share an answer."""
+        name = self.permissions.visible_set(*resources)
+        return name + self.permissions.listable_set() if self.list_level is Level.LIST and Resource.KEY in resources else name
 
     def refusal(self, resource: Resource, level: Level, name: str = "") -> str:
         """The text of an error. Clients match its first two words."""
@@ -67,8 +70,8 @@ class ReportingCaller(Caller):
 
     __slots__ = ("_report",)
 
-    def __init__(self, accessor_id: str, permissions: Permissions, report: Callable[[str], None]) -> None:
-        super().__init__(accessor_id, permissions)
+    def __init__(self, accessor_id: str, permissions: Permissions, report: Callable[[str], None], list_level: Level = Level.READ) -> None:
+        super().__init__(accessor_id, permissions, list_level)
         self._report = report
 
     def allows(self, resource: Resource, level: Level, name: str = "") -> bool:

@@ -39,12 +39,13 @@ class Policy(Struct, frozen=True):
 class Permissions:
     """What a token may do in one datacenter. Immutable."""
 
-    __slots__ = ("_scopes", "_visible_sets")
+    __slots__ = ("_listable_set", "_scopes", "_visible_sets")
 
     def __init__(self, policies: Iterable[Policy], *, datacenter: str, default: Level) -> None:
         """``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow". Raises ``BadRequest`` if the policies have
         more than ``MAX_RULES`` rules."""
         self._visible_sets: dict[tuple[Resource, ...], str] = {}
+        self._listable_set: str | None = None
         valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
         if (count := sum(len(policy.rules) for policy in valid)) > MAX_RULES:
             raise BadRequest(f"the policies of a token have at most {MAX_RULES} rules together, not {count}", field="Policies")
@@ -81,6 +82,13 @@ class Permissions:
         if known is None:
             known = self._visible_sets[resources] = self._digest(resources, Level.READ)
         return known
+
+    def listable_set(self) -> str:
+        """Names which keys may be listed. Empty if these are all keys that may be read."""
+        if self._listable_set is None:
+            levels = (level for _, level in self._scopes[Resource.KEY].summary(Level.LIST))
+            self._listable_set = self._digest((Resource.KEY,), Level.LIST) if Level.READ in levels else ""
+        return self._listable_set
 
     def _digest(self, resources: Iterable[Resource], highest: Level) -> str:
         summaries = [(resource.value, self._scopes[resource].summary(highest)) for resource in sorted(set(resources))]

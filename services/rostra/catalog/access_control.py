@@ -147,6 +147,10 @@ class AccessControl:
         if resolved is not None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
 
+    def is_secret(self, text: str) -> bool:
+        """Whether a token has this secret."""
+        return self._resolve(text) is not None
+
     def _stranger(self) -> ResolvedToken:
         """Stands for an unknown token in report mode. There is no anonymous token either before the leader has access control."""
         self._report(f"{UNKNOWN_TOKEN}: a request has an unknown or expired token")
@@ -159,5 +163,5 @@ class AccessControl:
         permissions = self._grants.permissions(resolved.token, resolved.policies, resolved.roles)
         if permissions is None:
             return None
-        accessor_id = resolved.token.accessor_id
-        return ReportingCaller(accessor_id, permissions, self._report) if self._reports else Caller(accessor_id, permissions)
+        accessor_id, level = resolved.token.accessor_id, Level.LIST if self.key_list_policy else Level.READ
+        return ReportingCaller(accessor_id, permissions, self._report, level) if self._reports else Caller(accessor_id, permissions, level)

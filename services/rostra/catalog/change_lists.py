@@ -14,11 +14,11 @@ from operator import attrgetter
 from typing import Final, TypeAlias
 
 from rostra.access.caller import Caller
-from rostra.access.levels import Level, Resource
+from rostra.access.levels import Resource
 from rostra.catalog.changes import Changes, KeyEffect
 from rostra.catalog.effects import Effect
 from rostra.catalog.state import CatalogState
-from rostra.catalog.visibility import CATALOG, KEYS, sees_key, sees_node, sees_service, visible_set
+from rostra.catalog.visibility import CATALOG, KEYS, lists_key, sees_node, sees_service, visible_set
 from rostra.model.keys import rule_prefix
 from rostra.v1 import console_pb2
 from rostra.v1.console_pb2 import CHANGE_KIND_KEY, CHANGE_KIND_UNSPECIFIED, Change
@@ -59,8 +59,8 @@ class Sight:
         if self.sees_all_keys:
             return True
         if effect.is_prefix:
-            return self._caller.allows_all(Resource.KEY, Level.READ, rule_prefix(effect.key))
-        return sees_key(self._caller, effect.key)
+            return self._caller.allows_all(Resource.KEY, self._caller.list_level, rule_prefix(effect.key))
+        return lists_key(self._caller, effect.key)
 
 
 class ChangeList:
@@ -68,7 +68,7 @@ class ChangeList:
 
     def __init__(self, changes: Changes, request: console_pb2.ListChangesRequest, caller: Caller, now_ms: int) -> None:
         kind = request.kind
-        with_keys = kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
+        with_keys = has_keys(request)
         with_effects = kind != CHANGE_KIND_KEY
         self.rows: list[Change] = []
         self._kind, self._sight = kind, Sight(caller)
@@ -160,6 +160,11 @@ class ChangeList:
             count=1,
             removed=not effect.after,
         )
+
+
+def has_keys(request: console_pb2.ListChangesRequest) -> bool:
+    """Whether the request asks for changes of keys too."""
+    return request.kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
 
 
 def list_changes(

@@ -5,12 +5,13 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from rostra.access.caller import Caller
 from rostra.access.levels import Level, Resource
 from rostra.catalog import queries
-from rostra.catalog.change_lists import ChangeList
+from rostra.catalog.change_lists import ChangeList, has_keys
 from rostra.catalog.console.finder import Finder
 from rostra.catalog.console.impact import impact_of
 from rostra.catalog.console.kept_rows import KeptRows
@@ -39,9 +40,8 @@ from rostra.catalog.parts import CatalogParts
 from rostra.catalog.read_service import FreshReads, timeout_s
 from rostra.catalog.state import CatalogState
 from rostra.catalog.store import fold
-from rostra.catalog.visibility import sees_node
+from rostra.catalog.visibility import lists_key, sees_node
 from rostra.errors import BadRequest
-from rostra.model.keys import rule_name
 from rostra.model.members import Member
 from rostra.model.sessions import Session
 from rostra.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
@@ -95,6 +95,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             problem_count=overview.problem_count,
             changes=(await self._changes(latest, caller)).rows[:LATEST_CHANGES],
             well_since_ms=well_since_ms(state.changes, caller, now_ms()) if overview.is_well else 0,
+            hides_keys=_hides_keys(caller),
         )
 
     @in_any_datacenter(ConsoleServiceStub)
@@ -150,6 +151,7 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         meta, caller = await self._read(request.header, request.read, CHANGES)
         answer = await self._changes(request, caller)
         answer.meta.CopyFrom(meta)
+        answer.hides_keys = has_keys(request) and _hides_keys(caller)
         return answer
 
     @in_any_datacenter(ConsoleServiceStub)
@@ -181,9 +183,9 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         def sees_session(session: Session) -> bool:
             return caller.allows(Resource.SESSION, Level.READ, session.node)
 
-        store, sees_key = self._state.store, self._lists_key(caller)
+        store = self._state.store
         async for key in in_slices(store.keys.locks.between(b"", None), await begin_request()):
-            if sees_key(key):
+            if lists_key(caller, key):
                 locks.add(store, key, sees_session)
         locked_since = self._state.changes.locked_since()
         return console_pb2.ListLocksResponse(
@@ -192,15 +194,15 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             rows=[lock_to_proto(lock, locked_since.get(lock.record.key, 0)) for lock in locks.rows],
             total=locks.total,
             next=locks.next,
-            hides_keys=self._hides_keys(caller),
+            hides_keys=_hides_keys(caller),
         )
 
     @in_any_datacenter(ConsoleServiceStub)
     async def Find(self, request: console_pb2.FindRequest, context: Any) -> console_pb2.FindResponse:
         finder = Finder(request.query, request.limit)
         meta, caller = await self._read(request.header, request.read, HEALTH)
-        hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), self._lists_key(caller))
-        hides = self._hides_keys(caller)
+        hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), partial(lists_key, caller))
+        hides = _hides_keys(caller)
         too_many = not hides and has_too_many_keys(self._state.store)
         return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=hides, too_many_keys=too_many)
 
@@ -209,19 +211,6 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         async for _ in in_slices(changes.scan(), await begin_request()):
             pass
         return changes.answer()
-
-    def _lists_key(self, caller: Caller) -> Callable[[bytes], bool]:
-        """Whether the caller may see a key in a list."""
-        level = self._list_level
-        return lambda key: caller.allows(Resource.KEY, level, rule_name(key))
-
-    def _hides_keys(self, caller: Caller) -> bool:
-        return not caller.allows_all(Resource.KEY, self._list_level, "")
-
-    @property
-    def _list_level(self) -> Level:
-        """The key list policy demands a right of its own to list keys."""
-        return Level.LIST if self._access.key_list_policy else Level.READ
 
     @property
     def _state(self) -> CatalogState:
@@ -239,6 +228,10 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
             options, timeout_s(header), lambda: topics, lambda: queries.last_change(self._state, topics)
         )
         return meta, await self._access.caller()
+
+
+def _hides_keys(caller: Caller) -> bool:
+    return not caller.allows_all(Resource.KEY, caller.list_level, "")
 
 
 async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:

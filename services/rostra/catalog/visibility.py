@@ -37,6 +37,11 @@ def sees_key(caller: Caller, key: bytes) -> bool:
     return caller.allows(Resource.KEY, READ, rule_name(key))
 
 
+def lists_key(caller: Caller, key: bytes) -> bool:
+    """Whether the caller may learn of a key that it has not named."""
+    return caller.allows(Resource.KEY, caller.list_level, rule_name(key))
+
+
 def visible_set(caller: Caller, resources: tuple[Resource, ...]) -> str:
     """Names what the caller may see of these resources; empty: everything."""
     name = caller.visible_set(*resources)

@@ -71,8 +71,9 @@ class ConsoleEndpoints:
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watched)}")
         caller = request.rights.caller
-        # Which locks a token sees may depend on the right to list keys, which a visible set does not include.
-        question = name, _shared(request.parameters), caller.visible_set(*READ), caller.permissions.digest() if name == "locks" else ""
+        # Only the servers know whether the names of keys need the right to list them.
+        listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
+        question = name, _shared(request.parameters), caller.visible_set(*READ), listable
         events = await self._watches.stream(name, question, partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
