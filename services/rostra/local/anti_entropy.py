@@ -25,6 +25,8 @@ from rostra.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key
 
 CHECKS_AT_ONCE: Final = 32
 """Most checks that one command carries together with their service."""
+_SERF_HEALTH_KEY: Final = catalog_key(node_check_key(SERF_HEALTH))
+"""The leader keeps this check. An agent never removes it, even if it has had a check of its own with this ID."""
 
 Entry = Node | Service | Check
 
@@ -92,7 +94,7 @@ class AntiEntropy:
                 case Service():
                     self._there[catalog_key(node_service_key(value.id))] = value
                     self._state.override_tags(value.id, value.tags)
-                case Check() if value.check_id != SERF_HEALTH:
+                case Check() if value.check_id.lower() != SERF_HEALTH.lower():
                     self._there[catalog_key(node_check_key(value.check_id))] = value
         self._there |= unknown
         keys = [NODE_ENTRY_KEY, *map(node_service_key, (*self._state.own_services(), *self._state.services()))]
@@ -162,7 +164,7 @@ class AntiEntropy:
             return
         if here is None:
             self._output_due.pop(key, None)
-            if key in self._there:
+            if key in self._there and key != _SERF_HEALTH_KEY:
                 self._differing[key] = None
         elif there is None or not same(there, here):
             self._output_due.pop(key, None)

@@ -133,6 +133,10 @@ class LocalState:
         own = self._own_entries.get(catalog_key(key))
         return [each for each in (*([own.id] if own else ()), *self._spellings.latest_first(key)) if each != service_id]
 
+    def spellings(self, key: str) -> Sequence[str]:
+        """Returns the registered IDs that the catalog has under ``key``. A registration with any of them replaces that entry."""
+        return self._spellings.latest_first(key)
+
     def token(self, entry: Service | Check) -> str:
         """Returns the secret of the token that registered the entry, for a check else that of its service; empty: a token of the agent
         applies."""

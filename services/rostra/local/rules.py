@@ -9,8 +9,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from rostra.errors import BadRequest
-from rostra.model.catalog import Check, CheckDefinition, Service, ServiceAddress
+from rostra.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress
 from rostra.model.check_kinds import CHECK_KINDS, CheckKind
+from rostra.model.rules import has_foreign_id
 
 INTERVAL_MIN_S: Final = 1.0
 """Shorter intervals are raised to this, as in Consul."""
@@ -29,6 +30,15 @@ def name_checks(service: Service, checks: Sequence[Check]) -> list[Check]:
         name = check.name or f"Service '{service.name}' check"
         named.append(replace(check, check_id=check.check_id or default, name=name, service_id=service.id))
     return named
+
+
+def refuse_reserved_ids(checks: Sequence[Check]) -> None:
+    """Raises ``BadRequest`` if a client may not give a check its ID. Stored and configured checks are not refused: a service would look
+    healthy without its check."""
+    for check in checks:
+        check_id = check.check_id or check.name
+        if check_id.lower() == SERF_HEALTH.lower() or has_foreign_id(check):
+            raise BadRequest(f'CheckID "{check_id}" is reserved: choose another one', field="CheckID")
 
 
 def command_bytes(value: Service | Check) -> int:

@@ -16,7 +16,7 @@ from rostra.local.core import LocalState, maintenance_check_id
 from rostra.local.credentials import OwnTokens
 from rostra.local.driver import LocalDriver
 from rostra.local.guard import OPEN, Guard
-from rostra.local.rules import SCRIPTS_OFF, is_script, name_checks
+from rostra.local.rules import SCRIPTS_OFF, is_script, name_checks, refuse_reserved_ids
 from rostra.model.catalog import Check, CheckDefinition, Service
 from rostra.model.identity import Identity
 from rostra.model.proto import check_to_proto, definition_from_proto, service_from_proto, service_to_proto, status_from_proto
@@ -116,6 +116,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
 
         def register(state: LocalState, now: float) -> None:
             guard.register_service(state, service, checks)
+            refuse_reserved_ids(checks)
             state.register_service(service, checks, replace_checks=request.replace_existing_checks, token=token, now=now)
 
         await self._driver.change(register)
@@ -180,6 +181,7 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
 
         def register(state: LocalState, now: float) -> None:
             guard.register_check(state, check)
+            refuse_reserved_ids([check])
             state.register_check(check, now, token)
 
         await self._driver.change(register)

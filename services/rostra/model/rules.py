@@ -18,6 +18,9 @@ from rostra.model.autopilot import AutopilotChange
 from rostra.model.catalog import (
     NO_DEFINITION,
     NO_SEGMENT,
+    NODE_MAINTENANCE,
+    SERF_HEALTH,
+    SERVICE_MAINTENANCE,
     Check,
     CheckDefinition,
     CoordinateUpdate,
@@ -67,6 +70,14 @@ def check_service_and_checks(node: str, service: Service | None, checks: Iterabl
         _check_service(node, service)
     for check in checks:
         _check_check(node, check)
+
+
+def has_foreign_id(check: Check) -> bool:
+    """Whether a check of a service has an ID that is reserved for its node, or for the maintenance of another service."""
+    check_id = (check.check_id or check.name).lower()
+    if check_id.startswith(SERVICE_MAINTENANCE):
+        return bool(check.service_id) and check_id != SERVICE_MAINTENANCE + check.service_id.lower()
+    return bool(check.service_id) and check_id in (SERF_HEALTH.lower(), NODE_MAINTENANCE)
 
 
 def check_deregistration(removal: Deregistration) -> None:

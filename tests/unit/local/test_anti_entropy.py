@@ -369,3 +369,13 @@ def test_what_an_output_costs_does_not_grow_with_how_many_are_held_back() -> Non
         return min(costs)
 
     assert cost_of_a_heartbeat_s(3000) < 5 * cost_of_a_heartbeat_s(100)
+
+
+@pytest.mark.parametrize("check_id", ["serfHealth", "SERFHEALTH"])
+def test_the_check_of_the_leader_is_not_removed_with_a_stored_check_that_has_its_id(check_id: str) -> None:
+    pair = Pair()
+    pair.compare()
+    assert pair.state.restore([WEB], [replace(ttl(), check_id=check_id, name="own", service_id="web")], 0.0) == []
+    assert pair.push(0.0) == ["service 'web'"]
+    pair.state.deregister_check(check_id, 0.0)
+    assert pair.push(0.0) == pair.compare() == []
