@@ -147,7 +147,7 @@ def bodies(url: str) -> list[object]:
         VALUE,
     ]
     for each in (ENCODED, UNKNOWN, *wrong):
-        found += [{field: each} for field in ("Token", "SecretID", "Key")]
+        found += [{field: each} for field in ("Token", "SecretID", "BootstrapSecret", "Key")]
         found.append({"AuthMethod": "x", "BearerToken": each})
         found.append({"Name": "x", "Service": {"Service": "x"}, "Token": each})
         found.append({"Name": "x", "HTTP": url, "Interval": "1h", "Header": {"Cookie": each}})
