@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from rostra.access.identities import render
 from rostra.catalog.access_tables import AccessTable, AccessTables
 from rostra.config.durations import format_go_duration
-from rostra.errors import BadRequest, PermissionDenied
+from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.filters import compile_filter
 from rostra.filters.logins import LOGIN, LOGIN_BY_TYPE
 from rostra.model.access import (
@@ -28,8 +28,10 @@ from rostra.model.access import (
     ServiceIdentity,
     SetAccess,
     Token,
+    digest,
 )
 from rostra.model.access_rules import MAX_TTL_S, MIN_TTL_S, check_lookup, is_uuid, known_variables, variables_in
+from rostra.model.hidden import HIDDEN
 
 T = TypeVar("T", Role, Token)
 N = TypeVar("N", Policy, Role)
@@ -129,6 +131,8 @@ class AccessWriter:
 
     def _changed_token(self, token: Token, ttl_ns: int) -> Token:
         check_accessor(token.accessor_id)
+        if self._tables.tokens.find(digest(token.accessor_id)) is not None:
+            raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
         if ttl_ns:
             raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")
         return replace(token, accessor_id=token.accessor_id.lower())

@@ -6,7 +6,7 @@ A line names what a write touches. It has no values of keys and no secrets. Its 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
@@ -16,9 +16,20 @@ from rostra.catalog.access_tables import kind_of
 from rostra.catalog.request_ids import shown_id
 from rostra.catalog.results import CommandOutcome
 from rostra.errors import PermissionDenied, UnknownOutcome
-from rostra.model.access import ANONYMOUS_TOKEN, AuthMethod, BeginAccess, BindingRule, ExpireTokens, RemoveAccess, SetAccess, Token
+from rostra.model.access import (
+    ANONYMOUS_SECRET,
+    ANONYMOUS_TOKEN,
+    AuthMethod,
+    BeginAccess,
+    BindingRule,
+    ExpireTokens,
+    RemoveAccess,
+    SetAccess,
+    Token,
+)
 from rostra.model.autopilot import AutopilotChange
 from rostra.model.catalog import Check, Command, CommandGroup, CoordinateUpdate, Deregistration, Registration, RestorePart, Service
+from rostra.model.hidden import HIDDEN
 from rostra.model.keys import CheckOperation, KeyOperation, NodeOperation, Operation, ServiceOperation, Transaction
 from rostra.model.queries import RemoveQuery, SetQuery
 from rostra.model.sessions import CreateSession, DestroySession
@@ -117,6 +128,14 @@ def encode_line(
         "response": response,
     }
     return json.encode({"created_at": _time(ended_ns), "event_type": "audit", "payload": payload}) + b"\n"
+
+
+def without_secret_ids(line: bytes, touched: Sequence[Change], is_secret: Callable[[str], bool]) -> bytes:
+    """The line without the secret of a token that a client gave in place of its accessor ID."""
+    for change in touched:
+        if change.kind == "token" and change.id not in ("", ANONYMOUS_SECRET) and is_secret(change.id):
+            line = line.replace(json.encode(change.id)[1:-1], HIDDEN.encode())
+    return line
 
 
 def _operation(operation: Operation) -> Iterator[Change]:

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Final
 
 from rostra.access.caller import Caller
-from rostra.catalog.audit import UNKNOWN_TOKEN, Change, Writer, changes, encode_line
+from rostra.catalog.audit import UNKNOWN_TOKEN, Change, Writer, changes, encode_line, without_secret_ids
 from rostra.catalog.results import CommandOutcome
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
 from rostra.model.access import ANONYMOUS_TOKEN
@@ -33,7 +33,9 @@ class AuditLog:
         append: Callable[[bytes], None] | None = None,
         caller_now: Callable[[str], Caller | None] = lambda secret: None,
         clock_ns: Callable[[], int] = time.time_ns,
+        is_secret: Callable[[str], bool] = lambda text: False,
     ) -> None:
+        self._is_secret = is_secret
         self.is_on = append is not None
         self.caller_now = caller_now
         self.clock_ns = clock_ns
@@ -53,7 +55,8 @@ class AuditLog:
         was_tried = not isinstance(error, Unavailable | Busy) or isinstance(error, UnknownOutcome)
         touched = [write] if isinstance(write, Change) else list(changes(write))
         if self._append is not None and touched and was_tried:
-            self._append(encode_line(writer, touched, request_id, began_ns, self.clock_ns(), outcome))
+            line = encode_line(writer, touched, request_id, began_ns, self.clock_ns(), outcome)
+            self._append(without_secret_ids(line, touched, self._is_secret))
 
 
 class Recording:

@@ -36,6 +36,7 @@ from rostra.model.keys import (
     rule_prefix,
 )
 from rostra.model.queries import PreparedQuery, RemoveQuery, SetQuery
+from rostra.model.rules import has_foreign_id
 from rostra.model.sessions import CreateSession, DestroySession, Session
 
 WRITE: Final = Level.WRITE
@@ -144,6 +145,8 @@ class _Rights:
                     self._write_key(operation)
                 elif verb in (KeyVerb.CHECK_INDEX, KeyVerb.CHECK_SESSION):
                     self._caller.require(Resource.KEY, Level.READ, rule_name(key))
+                elif verb is KeyVerb.GET_TREE and self._caller.list_level is Level.LIST:
+                    self._caller.require(Resource.KEY, Level.LIST, rule_name(key))
             case NodeOperation(CatalogVerb.GET) | ServiceOperation(CatalogVerb.GET) | CheckOperation(CatalogVerb.GET):
                 pass
             case NodeOperation(CatalogVerb.SET | CatalogVerb.CAS, node):
@@ -188,6 +191,8 @@ class _Rights:
                 self._require_stored(Resource.SERVICE, known.name, (Resource.NODE, node))
             elif not self._new_services.get(key):  # the right on a new service was asked for already
                 self._require_on_node(Resource.NODE, node)
+        if has_foreign_id(check):
+            self._require_on_node(Resource.NODE, node)
 
     def _write_stored_session(self, session_id: str) -> None:
         known = self._store.sessions.get(fold(session_id))

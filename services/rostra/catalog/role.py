@@ -150,7 +150,8 @@ class CatalogRole:
         self._tokens = TokenTopics(self.access, lambda: self.driver.state.topics.of(ACCESS_TOPIC))
         self.driver.publications.on_access_change = self._tokens.changed
         self._audit_file = AuditFile(audit) if audit is not None else None
-        self.audit = AuditLog(self._audit_file.append, self.access.caller_now) if self._audit_file is not None else AuditLog()
+        append = self._audit_file.append if self._audit_file is not None else None
+        self.audit = AuditLog(append, self.access.caller_now, is_secret=self.access.is_secret)
         parts = CatalogParts(
             identity=identity,
             access=self.access,

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
+
 from rostra.config.keys import SETTINGS
 from rostra.config.merged import Merged
 from rostra.config.raw_values import Diagnostics
@@ -20,6 +22,9 @@ def settle_access(merged: Merged, diagnostics: Diagnostics) -> None:
     for path in ("acl.default_policy", "acl.down_policy"):
         if not values[path]:
             merged.derive(path, SETTINGS[path].default, "default")
+    if values["acl.enabled"] and (address := values["metrics_addr"]) and not ip_address(address.rpartition(":")[0].strip("[]")).is_loopback:
+        advice = "let only your monitoring reach it, or use /v1/agent/metrics"
+        diagnostics.warn(merged.origin("metrics_addr"), f"metrics_addr: {address} answers without a token: {advice}")
     if not values["acl.enabled"]:
         _warn_of_unused(merged, diagnostics)
     elif values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()) and not values["acl.enable_token_replication"]:

@@ -15,6 +15,8 @@ from typing import Any, NoReturn
 
 from msgspec import Struct
 
+from rostra.model.hidden import HIDDEN, SECRET_NAME
+
 DEPTH_MAX = 32
 _DIGITS_MAX = 20  # more than 64 bits, so out of every range; Python refuses to convert thousands of digits
 _TOKEN = re.compile(
@@ -120,15 +122,18 @@ class _Reader:
         self._text, self._is_json = text, is_json
         self._offset = 0
         self._counted = (0, 1, 0)
+        self._near_secret = False
+        """Whether the present entry, or the one before it, may have a secret. Messages then quote nothing."""
         self._next = self._token()
 
     def table(self, end: str, *, depth: int) -> Table:
         """Reads the entries up to and including ``end``; if ``end`` is empty, up to the end of the text."""
-        entries = []
+        entries, is_secret = [], self._near_secret
         while not (self._next.kind == "end" if not end else self._next.text == end):
             if self._next.kind not in ("name", "string"):
                 self._fail(f"expected a key{f' or {end}' if end else ''}")
-            entries.append(self._entry(depth))
+            follows_secret, self._near_secret = self._near_secret, is_secret
+            entries.append(self._entry(depth, follows_secret=follows_secret))
             if self._next.text == ",":
                 self._advance()
         if end:
@@ -141,16 +146,18 @@ class _Reader:
             self._fail(f"expected {text}")
         self._advance()
 
-    def _entry(self, depth: int) -> tuple[str, Node]:
+    def _entry(self, depth: int, *, follows_secret: bool = False) -> tuple[str, Node]:
         key = self._advance()
         name, place = key.value, self._place(key)
+        follows_secret |= self._near_secret
+        self._near_secret |= SECRET_NAME.search(name) is not None
         if self._next.kind in ("name", "string"):  # a label: service "web" { ... }
             label, node = self._entry(self._deeper(depth))
             return name, Node(Table(((label, node),)), *place)
         if self._next.text in ("=", ":") and self._next.kind == "mark":
             self._advance()
         elif self._next.text != "{":
-            self._fail(f"expected = or {{ after {name}")
+            self._fail(f"expected = or {{ after {HIDDEN if follows_secret else name}")
         return name, Node(self._value(depth), *place)
 
     def _value(self, depth: int) -> Any:
@@ -256,7 +263,8 @@ class _Reader:
     def _fail(self, expected: str) -> NoReturn:
         token = self._next
         there = "the file ends" if token.kind == "end" else f"found {json.dumps(token.value) if token.kind == 'string' else token.text}"
-        self._fail_at(token.offset, f"{expected}, {there}")
+        is_quoted = not self._near_secret or token.kind in ("end", "mark")
+        self._fail_at(token.offset, f"{expected}, {there}" if is_quoted else expected)
 
     def _fail_at(self, offset: int, message: str) -> NoReturn:
         line_start = self._text.rfind("\n", 0, offset) + 1

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,10 +10,10 @@ from rostra.config.durations import format_duration
 from rostra.config.key import Key, Kind, Support, Value
 from rostra.config.keys import GROUPS, SETTINGS
 from rostra.config.load import Loaded
+from rostra.model.hidden import SECRET_NAME, shown_url
 
 MASK = "(hidden)"
 _ORIGIN_COLUMN = 60
-_USER_OF_URL = re.compile(r"(?<=://)[^/@\s]+@")
 
 
 def as_text(loaded: Loaded) -> str:
@@ -54,7 +53,7 @@ def _written(key: Key, value: Value) -> Value:
     """Returns a value in the syntax of a configuration file."""
     if key.secret:
         return MASK if value else ""
-    if key.kind is Kind.DEFINITIONS:
+    if key.kind in (Kind.DEFINITIONS, Kind.TABLE, Kind.LIST):
         return _without_secrets(value)
     if key.kind is Kind.DURATION:
         return format_duration(value)
@@ -68,17 +67,19 @@ def _written(key: Key, value: Value) -> Value:
 
 
 def _without_secrets(value: Any, name: str = "") -> Any:
-    """Returns definitions without possible credentials: masks tokens, values of headers, bodies, and the user in a URL."""
+    """Returns a table or list without possible credentials: masks tokens, headers, bodies, arguments, and user and query of a URL."""
     match value:
         case Mapping() if name == "header":
             return {key: [MASK] for key in value}
         case Mapping():
-            return {field: _without_secrets(inner, field) for field, inner in value.items()}
+            return {field: _without_secrets(inner, name if SECRET_NAME.search(name) else field) for field, inner in value.items()}
+        case [program, *arguments] if name == "args":
+            return [program, *[MASK] * len(arguments)]
         case list() | tuple():
-            return [_without_secrets(inner) for inner in value]
-        case str() if name in ("body", "token") and value:
+            return [_without_secrets(inner, name) for inner in value]
+        case str() if SECRET_NAME.search(name) and value:
             return MASK
-        case str():
-            return _USER_OF_URL.sub(f"{MASK}@", value)
+        case str() if "://" in value:
+            return shown_url(value, MASK)
         case _:
             return value

@@ -38,20 +38,23 @@ def asks_for_help(argv: Sequence[str]) -> bool:
 
 def split_flags(argv: Sequence[str], diagnostics: Diagnostics) -> list[Flag]:
     """Returns the flags in ``argv`` in order. Reports unknown arguments as problems and continues after them."""
-    flags = []
+    flags: list[Flag] = []
     rest = list(argv)
     while rest:
         argument = rest.pop(0)
         if argument == "--" or not argument.startswith("-") or argument == "-":
             extra = rest[:1] if argument == "--" else [argument]
             if extra:
-                diagnostics.problem(shown(extra[0]), "unexpected argument: the agent takes flags only")
+                follows_secret = bool(flags) and flags[-1].key.secret
+                diagnostics.problem(
+                    f"after {flags[-1].name}" if follows_secret else shown(extra[0]), "unexpected argument: the agent takes flags only"
+                )
             break
         name, equals, text = argument.partition("=")
         key = FLAGS.get(name.removeprefix("-").removeprefix("-"))
         if key is None:
             hint = did_you_mean(name.lstrip("-"), FLAGS, prefix="-")
-            diagnostics.problem(name, f"unknown flag{hint or '; -h lists all'}")
+            diagnostics.problem(name.partition(" ")[0], f"unknown flag{hint or '; -h lists all'}")
             if not equals and rest and not rest[0].startswith("-"):
                 rest.pop(0)  # most likely its value
         elif equals:

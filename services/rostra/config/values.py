@@ -16,6 +16,7 @@ from typing import Any
 from rostra.config.durations import format_duration, parse_duration
 from rostra.config.key import Key, Kind, Value
 from rostra.listening import PATH_MAX, UNIX
+from rostra.model.hidden import shown_url, without_credentials
 from rostra.model.secret import is_secret
 
 ALL_ROLES = ("gossip", "consensus", "catalog", "dns", "gateway", "local")
@@ -29,7 +30,7 @@ def shown(value: object) -> str:
     """Returns a value in quotes for a message: short, on one line."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
-    text = str(value)
+    text = shown_url(text) if "@" in (text := str(value)) and ":" in text.partition("@")[0] else without_credentials(text)
     text = text if len(text) <= _SHOWN_MAX else text[:_SHOWN_MAX] + "..."
     return '"' + "".join(map(_shown_character, text)) + '"' if isinstance(value, str) else text
 
@@ -41,9 +42,12 @@ def _shown_character(character: str) -> str:
     return character if character.isprintable() else character.encode("unicode_escape").decode()
 
 
-def described(value: object) -> str:
-    """Describes a value of a document for a message: a table or a list by its type, a scalar by its value."""
+def described(value: object, expected: str = "a table") -> str:
+    """Describes a value of a document for a message: a table or a list by its type, a scalar by its value. A string in place of a table or
+    a list is not quoted, because it may be the secret that belongs into it."""
     match value:
+        case str() if expected.startswith(("a table", "a list")):
+            return "a string"
         case dict():
             return "a table"
         case list():
@@ -151,7 +155,7 @@ def render(key: Key, value: Value) -> str:
 def _expect(value: Any, holds: bool, what: str) -> Any:
     if holds:
         return value
-    raise ValueError(f"expected {what}, not {described(value)}")
+    raise ValueError(f"expected {what}, not {described(value, what)}")
 
 
 def _expect_strings(items: Iterable[tuple[object, object]]) -> None:

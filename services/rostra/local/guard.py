@@ -14,6 +14,7 @@ from rostra.access.levels import Level, Resource
 from rostra.local.core import LocalState
 from rostra.model.catalog import Check, Service
 from rostra.model.events import Event
+from rostra.model.topics import node_check_key, node_service_key
 
 
 class Guard:
@@ -50,8 +51,9 @@ class Guard:
         if self._caller is None:
             return
         self._caller.require(Resource.SERVICE, Level.WRITE, service.name)
-        if state.service(service.id) is not None:
-            self.use_service(state, service.id, Level.WRITE)
+        for service_id in (service.id, *state.spellings(node_service_key(service.id))):
+            if state.service(service_id) is not None:
+                self.use_service(state, service_id, Level.WRITE)
         self._replace(state, checks)
 
     def register_check(self, state: LocalState, check: Check) -> None:
@@ -87,7 +89,7 @@ class Guard:
 
     def _replace(self, state: LocalState, checks: Sequence[Check]) -> None:
         for check in checks:
-            if state.check(check_id := check.check_id or check.name) is not None:
+            for check_id in state.spellings(node_check_key(check.check_id or check.name)):
                 self.use_check(state, check_id, Level.WRITE)
 
     @staticmethod

@@ -107,7 +107,7 @@ bootstrap_expect = 2.5
         "agent.hcl:3: ports.dns: 70000 is not a port: 1 to 65535, or -1 to turn it off",
         'agent.hcl:4: unknown key "ports.htp" (did you mean "ports.http"?)',
         'agent.hcl:6: server: expected true or false, not "true"',
-        'agent.hcl:7: retry_join: expected a list of strings, not "10.0.0.1"',
+        "agent.hcl:7: retry_join: expected a list of strings, not a string",
         "agent.hcl:8: domain: expected a string, not 5",
         "agent.hcl:9: reconnect_timeout: expected a string, not 5",
         "agent.hcl:10: reconnect_timeout_wan: -3h is too short: at least 0s",
