@@ -72,10 +72,11 @@ class ConsoleEndpoints:
         if source is None:
             raise invalid("list", name, f"one of {', '.join(self._watched)}")
         caller = request.rights.caller
-        # Which locks a token sees may depend on the right to list keys, which a visible set does not include.
-        question = name, _shared(request.parameters), caller.visible_set(*READ), caller.permissions.digest() if name == "locks" else ""
+        # Only the servers know whether the names of keys need the right to list them.
+        listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
-        events = await self._watches.stream(name, (question, unchecked), partial(source, request), request.rights)
+        question = name, _shared(request.parameters), caller.visible_set(*READ), listable, unchecked
+        events = await self._watches.stream(name, question, partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedAnswer(STREAM_HEADERS, plain(events))
