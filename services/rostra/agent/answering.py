@@ -227,7 +227,7 @@ def _build_xds(assembly: Assembly) -> Assignments:
     assignments = Assignments(hub, access.reader_for, names, only_passing=dns.only_passing, refusal=access.refusal)
     if assembly.tokens is not None:
         assembly.tokens.listen(assignments.tokens_changed)
-    DiscoveryServicer(assignments, has_access_control=True).add_to(assembly.wiring.handlers)
+    DiscoveryServicer(assignments).add_to(assembly.wiring.handlers)
     assembly.parts.append(assignments)
     return assignments
 

@@ -23,9 +23,8 @@ log = logging.getLogger("rostra.xds")
 class DiscoveryServicer:
     """With access control, each stream acts for its token, or for the agent's token for DNS."""
 
-    def __init__(self, assignments: Assignments, *, has_access_control: bool) -> None:
+    def __init__(self, assignments: Assignments) -> None:
         self._assignments = assignments
-        self._has_access_control = has_access_control
 
     def add_to(self, handlers: Handlers) -> None:
         """Adds the method under Envoy's name."""
@@ -40,7 +39,7 @@ class DiscoveryServicer:
         self, requests: AsyncIterable[DiscoveryRequest], context: object
     ) -> AsyncIterator[DiscoveryResponse]:
         """Answers until the client ends the stream."""
-        client = _Client(self._assignments, TOKEN.get() if self._has_access_control else "")
+        client = _Client(self._assignments, TOKEN.get())
         try:
             async with StreamTasks() as tasks:
                 tasks.start(client.receive(requests), "xds requests")
