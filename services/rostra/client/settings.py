@@ -117,6 +117,8 @@ class Agent:
             scheme, rest = "http", address
         if scheme == "unix":
             return cls(address, "localhost", 80, "", False, rest)
+        if "@" in rest.partition("/")[0]:  # not quoted: it has a password
+            raise BadSetting("address: expected HOST:PORT, without a user or password")
         if scheme not in ("http", "https"):
             raise BadSetting(f"address {address}: unknown protocol {scheme!r}")
         is_tls = scheme == "https" or is_tls_asked_for
@@ -125,7 +127,7 @@ class Agent:
             host, port = parts.hostname or "", parts.port or (443 if is_tls else 80)
         except ValueError as error:
             raise BadSetting(f"address {address}: {error}") from None
-        if not host or "@" in parts.netloc:
+        if not host:
             raise BadSetting(f"address {address}: expected HOST:PORT")
         prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
         return cls(f"{'https' if is_tls else 'http'}://{parts.netloc}{prefix}", host, port, prefix, is_tls)
