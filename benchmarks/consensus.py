@@ -33,11 +33,11 @@ from consensus_skeleton import Skeleton
 from etcd import Etcd
 from rows import Row
 
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.consensus import ConsensusClient, Entries, Proposal, RaftMember, SnapshotStart
+from rostra.common.rpc.channels import connect
 from rostra.errors import RostraError
-from rostra.model.consistency import Consistency
-from rostra.model.identity import Identity
-from rostra.role_clients.consensus import ConsensusClient, Entries, Proposal, RaftMember, SnapshotStart
-from rostra.rpc.channels import connect
 
 LOADS = ((1, 1), (32, 4), (256, 8))
 """In flight, and over how many streams."""

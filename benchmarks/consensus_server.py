@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
-from rostra.consensus.role import ConsensusRole, ConsensusSettings
-from rostra.consensus.timing import scaled_timing
-from rostra.model.identity import Identity
-from rostra.model.members import Member, MemberStatus
-from rostra.role_clients.gossip import MemberEvent, Members
-from rostra.rpc.channels import PlainConnector
-from rostra.rpc.doors import Door
-from rostra.rpc.handlers import Handlers
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.role_clients.gossip import MemberEvent, Members
+from rostra.common.rpc.channels import PlainConnector
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.handlers import Handlers
+from rostra.consensus.core.timing import scaled_timing
+from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.v1 import consensus_pb2_grpc, raft_pb2_grpc
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import rows
 from rows import Row
 
-from rostra.consensus.messages import Message
+from rostra.consensus.core.messages import Message
 from tests.simulation.consensus.raft_simulation.world import TIMING, Profile, Server, World
 
 DELAY_S, FSYNC_S = 0.001, 0.002

@@ -25,9 +25,9 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import rows
 from rows import Row
 
-from rostra.gossip.suspicion import minimum_timeout_s
-from rostra.gossip.timing import LAN
-from rostra.model.members import MemberStatus
+from rostra.common.model.members import MemberStatus
+from rostra.gossip.swim.suspicion import minimum_timeout_s
+from rostra.gossip.swim.timing import LAN
 from tests.interop.gossip.peers import Cluster, running_cluster, sees, until
 
 LIMIT_S = 60.0

@@ -18,11 +18,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-from rostra.gossip.address import Address
-from rostra.gossip.broadcasts import retransmit_limit
-from rostra.gossip.coordinates import encode_coordinate
-from rostra.gossip.timing import LAN
-from rostra.gossip.versions import OURS
+from rostra.common.model.coordinates import Coordinate
+from rostra.gossip.swim.broadcasts import retransmit_limit
+from rostra.gossip.swim.coordinates import encode_coordinate
+from rostra.gossip.swim.timing import LAN
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.messages import (
@@ -46,7 +46,7 @@ from rostra.gossip.wire.packets import compress_message, decode_packet, encode_p
 from rostra.gossip.wire.serf_messages import SerfState, encode_serf_state
 from rostra.gossip.wire.streams import StreamDecoder, encode_stream
 from rostra.gossip.wire.tags import encode_tags
-from rostra.model.coordinates import Coordinate
+from rostra.gossip.wire.versions import OURS
 
 STREAM_TIMEOUT_S = 10.0
 GOSSIP_PACKETS_S = LAN.gossip_nodes / LAN.gossip_interval_s

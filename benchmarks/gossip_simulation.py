@@ -24,11 +24,11 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 import rows
 from rows import Row
 
-from rostra.gossip.broadcasts import retransmit_limit
-from rostra.gossip.membership import NodeSuspected
-from rostra.gossip.suspicion import minimum_timeout_s
-from rostra.gossip.timing import LAN
-from rostra.model.members import MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.members import MemberChange, MemberChangeKind, MemberStatus
+from rostra.gossip.swim.broadcasts import retransmit_limit
+from rostra.gossip.swim.membership import NodeSuspected
+from rostra.gossip.swim.suspicion import minimum_timeout_s
+from rostra.gossip.swim.timing import LAN
 from tests.simulation.gossip import lifeguard
 from tests.simulation.gossip.simulator import Simulation
 

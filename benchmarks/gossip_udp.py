@@ -30,18 +30,18 @@ import rows
 from gossip_peers import Peers
 from rows import Row
 
-from rostra.gossip.address import Address
-from rostra.gossip.coordinates import encode_coordinate
+from rostra.common.model.coordinates import Coordinate
 from rostra.gossip.core import Core, CoreConfig
-from rostra.gossip.keyring import Keyring
 from rostra.gossip.pool import Pool, PoolConfig
-from rostra.gossip.timing import LAN
-from rostra.gossip.versions import OURS
+from rostra.gossip.swim.coordinates import encode_coordinate
+from rostra.gossip.swim.timing import LAN
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
+from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Ack, Alive, Ping, RowState, Suspect, encode_message
 from rostra.gossip.wire.packets import compress_message, encode_packet
 from rostra.gossip.wire.tags import encode_tags
-from rostra.model.coordinates import Coordinate
+from rostra.gossip.wire.versions import OURS
 
 TARGET = "127.19.0.1"
 STARTED_WITHIN_S = 20.0

@@ -6,9 +6,9 @@ import random
 import time
 from typing import Final
 
-from rostra.catalog.backup import Backup
-from rostra.catalog.state import CatalogState
-from rostra.model.catalog import Check, HealthStatus, Node, Registration, Service
+from rostra.catalog.backup.backup import Backup
+from rostra.catalog.core.state import CatalogState
+from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 
 TEAMS: Final = ("checkout", "search", "billing", "media", "fraud", "maps", "mail", "orders")
 FAILING: Final = 0.002

@@ -1,6 +1,6 @@
 """``rostra`` with a clock on its event loop, for ``console.py``. While FILE exists, it measures the processor time of each turn. When FILE
 is removed, it writes the longest turn and the longest full collection of garbage, in milliseconds, to FILE.longest. Such a collection does
-not count for its turn: it comes at most once a minute (``rostra.telemetry.garbage``).
+not count for its turn: it comes at most once a minute (``rostra.common.telemetry.garbage``).
 
     python benchmarks/timed_agent.py FILE agent -dev ...
 """

@@ -26,19 +26,20 @@ from rostra.catalog.metrics import AUTOPILOT, STATE_MACHINE
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
-from rostra.config.help import default_text
-from rostra.config.key import Key, Support
-from rostra.config.keys import DEFINITION_FIELDS, GROUPS
-from rostra.consensus.metrics import RAFT
+from rostra.common.config.help import default_text
+from rostra.common.config.key import Key, Support
+from rostra.common.config.keys import DEFINITION_FIELDS, GROUPS
+from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.common.telemetry.consul_names import PEER, prometheus_name
+from rostra.common.telemetry.runtime import RUNTIME
+from rostra.common.tls.expiry_watch import TLS
+from rostra.consensus.service.metrics import RAFT
+from rostra.gateway.api.base.request_rights import RIGHTS
+from rostra.gateway.api.base.route import Route
+from rostra.gateway.http.request import READ_PARAMETERS
 from rostra.gateway.openapi import CONSOLE, CONSOLE_DESCRIPTIONS, DESCRIPTIONS
-from rostra.gateway.request import READ_PARAMETERS
-from rostra.gateway.request_rights import RIGHTS
-from rostra.gateway.routes import Route, build_table
-from rostra.gateway.unserved import UNSERVED
-from rostra.rpc.who_may_call import Listener, offered
-from rostra.telemetry.consul_names import PEER, prometheus_name
-from rostra.telemetry.runtime import RUNTIME
-from rostra.tls.expiry_watch import TLS
+from rostra.gateway.routes import build_table
+from rostra.gateway.server.unserved import UNSERVED
 
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"

@@ -24,14 +24,14 @@
     └── Unsupported           valid, but not supported by this version
 
 Invalid bytes from a peer are not among these errors: they are counted and dropped where they arrive. A broken invariant is an ``assert``
-and ends the process. ``rostra.rpc.status`` has the table that maps each error to a gRPC status and an HTTP code.
+and ends the process. ``rostra.common.rpc.status`` has the table that maps each error to a gRPC status and an HTTP code.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.model.hidden import without_credentials
+from rostra.hidden import without_credentials
 
 
 class RostraError(Exception):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import random
 
-from rostra.gossip.keyring import Keyring
 from rostra.gossip.wire.envelope import Envelope
+from rostra.gossip.wire.keyring import Keyring
 
 from ..unit.gossip.hostile import Target
 from ..unit.gossip.vectors import keys, label, vectors

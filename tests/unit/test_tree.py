@@ -15,146 +15,24 @@ import pytest
 ROOT = Path(__file__).parents[2]
 SOURCE_ROOTS = ("services", "gateway", "proto")
 ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
-SHARED = {
-    "rostra.v1", "rostra.model", "rostra.filters", "rostra.backup", "rostra.role_clients", "rostra.views", "rostra.errors", "rostra.rpc",
-    "rostra.telemetry", "rostra.version", "rostra.durable", "rostra.locks", "rostra.process_limits", "rostra.client_tls",
-    "rostra.text_files", "rostra.listening", "rostra.config.durations", "rostra.config.document", "rostra.access", "rostra.base64_text",
-    "rostra.accepting",
-}  # fmt: skip
-"""What a role may lean on: contracts, values, clients, views, and the plumbing. Not the agent, nor its configuration but for the
-spelling of durations and the parser of HCL: a role is given settings of its own."""
-
-CORES = (
-    "services/rostra/access/*.py",
-    "services/rostra/model/access.py",
-    "services/rostra/model/access_rules.py",
-    "services/rostra/model/autopilot.py",
-    "services/rostra/backup/archive.py",
-    "services/rostra/model/catalog.py",
-    "services/rostra/model/consistency.py",
-    "services/rostra/model/coordinates.py",
-    "services/rostra/model/events.py",
-    "services/rostra/model/identity.py",
-    "services/rostra/model/keys.py",
-    "services/rostra/model/key_rules.py",
-    "services/rostra/model/members.py",
-    "services/rostra/model/nearness.py",
-    "services/rostra/model/queries.py",
-    "services/rostra/model/query_*.py",
-    "services/rostra/model/servers.py",
-    "services/rostra/model/sessions.py",
-    "services/rostra/model/topics.py",
-    "services/rostra/filters/*.py",
-    "services/rostra/gossip/awareness.py",
-    "services/rostra/gossip/broadcasts.py",
-    "services/rostra/gossip/conflict.py",
-    "services/rostra/gossip/coordinates.py",
-    "services/rostra/gossip/core.py",
-    "services/rostra/gossip/departure.py",
-    "services/rostra/gossip/dissemination.py",
-    "services/rostra/gossip/events.py",
-    "services/rostra/gossip/expressions.py",
-    "services/rostra/gossip/keyring.py",
-    "services/rostra/gossip/key_queries.py",
-    "services/rostra/gossip/lamport.py",
-    "services/rostra/gossip/membership.py",
-    "services/rostra/gossip/probe.py",
-    "services/rostra/gossip/queries.py",
-    "services/rostra/gossip/serf.py",
-    "services/rostra/gossip/serf_members.py",
-    "services/rostra/gossip/suspicion.py",
-    "services/rostra/gossip/timing.py",
-    "services/rostra/gossip/versions.py",
-    "services/rostra/gossip/wire/*.py",
-    "services/rostra/consensus/configuration.py",
-    "services/rostra/consensus/core.py",
-    "services/rostra/consensus/events.py",
-    "services/rostra/consensus/lease.py",
-    "services/rostra/consensus/log.py",
-    "services/rostra/consensus/messages.py",
-    "services/rostra/consensus/model.py",
-    "services/rostra/consensus/progress.py",
-    "services/rostra/consensus/quorum.py",
-    "services/rostra/consensus/read_index.py",
-    "services/rostra/consensus/ready.py",
-    "services/rostra/catalog/access_commands.py",
-    "services/rostra/catalog/access_reads.py",
-    "services/rostra/catalog/access_tables.py",
-    "services/rostra/catalog/access_writes.py",
-    "services/rostra/catalog/change_lists.py",
-    "services/rostra/catalog/changes.py",
-    "services/rostra/catalog/effects.py",
-    "services/rostra/catalog/history.py",
-    "services/rostra/catalog/console/finder.py",
-    "services/rostra/catalog/console/impact.py",
-    "services/rostra/catalog/console/locks.py",
-    "services/rostra/catalog/console/overview.py",
-    "services/rostra/catalog/console/rows.py",
-    "services/rostra/catalog/console/standing.py",
-    "services/rostra/catalog/console/targets.py",
-    "services/rostra/catalog/console/window.py",
-    "services/rostra/catalog/logins/addresses.py",
-    "services/rostra/catalog/logins/bindings.py",
-    "services/rostra/catalog/logins/keys.py",
-    "services/rostra/catalog/logins/settings.py",
-    "services/rostra/catalog/logins/web_tokens.py",
-    "services/rostra/catalog/command_rights.py",
-    "services/rostra/catalog/record_types.py",
-    "services/rostra/catalog/topic_types.py",
-    "services/rostra/catalog/transaction_reads.py",
-    "services/rostra/catalog/visibility.py",
-    "services/rostra/model/commands.py",
-    "services/rostra/catalog/reconcile.py",
-    "services/rostra/catalog/backup.py",
-    "services/rostra/catalog/deletions.py",
-    "services/rostra/catalog/frames.py",
-    "services/rostra/catalog/journal.py",
-    "services/rostra/catalog/key_*.py",
-    "services/rostra/catalog/moment.py",
-    "services/rostra/catalog/query_commands.py",
-    "services/rostra/catalog/query_results.py",
-    "services/rostra/catalog/query_table.py",
-    "services/rostra/catalog/registrations.py",
-    "services/rostra/catalog/restore.py",
-    "services/rostra/catalog/results.py",
-    "services/rostra/model/rules.py",
-    "services/rostra/catalog/server_health.py",
-    "services/rostra/catalog/session_commands.py",
-    "services/rostra/catalog/session_table.py",
-    "services/rostra/catalog/sorted_records.py",
-    "services/rostra/catalog/state.py",
-    "services/rostra/catalog/store.py",
-    "services/rostra/catalog/tables.py",
-    "services/rostra/catalog/topic_indexes.py",
-    "services/rostra/catalog/transactions.py",
-    "services/rostra/catalog/watched_keys.py",
-    "services/rostra/local/core.py",
-    "services/rostra/local/event_buffer.py",
-    "services/rostra/local/guard.py",
-    "services/rostra/local/spellings.py",
-    "services/rostra/views/barriers.py",
-    "services/rostra/views/near_leader.py",
-    "services/rostra/views/publisher.py",
-    "services/rostra/views/rebalance.py",
-    "services/rostra/views/session.py",
-    "services/rostra/views/view.py",
-    "services/rostra/dns/answer.py",
-    "services/rostra/dns/answers.py",
-    "services/rostra/dns/core.py",
-    "services/rostra/dns/explanations.py",
-    "services/rostra/dns/message.py",
-    "services/rostra/dns/names.py",
-    "services/rostra/dns/node_answers.py",
-    "services/rostra/dns/records.py",
-    "services/rostra/dns/service_answers.py",
-    "services/rostra/dns/wire.py",
-    "services/rostra/dns/zone.py",
-    "services/rostra/xds/endpoints.py",
-    "services/rostra/xds/names.py",
-    "services/rostra/xds/resources.py",
-    "services/rostra/xds/session.py",
-)
-"""Files that are pure protocol, or maths, or values: patterns below the root."""
+MAX_MODULES = 25
+"""In one folder of a service or of the gateway."""
+CORES = {
+    "common": "access/* filters/* backup/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates "
+    "views/barriers views/near_leader views/publisher views/rebalance views/session views/view",
+    "gossip": "wire/* swim/* serf/* core effects",
+    "consensus": "core/*",
+    "catalog": "store/* core/* acl/writes acl/copies acl/first_token serving/idle_commands "
+    " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/settings "
+    "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
+    "console/impact console/locks console/overview console/rows console/targets console/window driver/key_publisher driver/watched_keys "
+    "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
+    "serving/command_rights sessions/timers",
+    "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
+    "local": "core event_buffer guard spellings",
+    "xds": "endpoints names resources session",
+}
+"""The folders and files that are pure protocol, or maths, or values."""
 IMPURE = {"asyncio", "grpc", "socket", "ssl", "time", "threading", "subprocess", "select", "selectors", "uvloop", "logging"}
 GLOBAL_RANDOM = {
     *(f"random.{name}" for name in ("random", "uniform", "randrange", "randint", "choice", "choices", "shuffle", "sample", "getrandbits")),
@@ -211,8 +89,20 @@ def _statements(body: list[ast.stmt]) -> Iterator[ast.stmt]:
                 yield child
 
 
+def folder_of(package: str) -> Path:
+    return next(folder for root in SOURCE_ROOTS if (folder := ROOT / root / "rostra" / package).is_dir())
+
+
+def cores() -> dict[str, list[Path]]:
+    return {f"{name}/{each}": sorted(folder_of(name).glob(f"{each}.py")) for name, patterns in CORES.items() for each in patterns.split()}
+
+
 def core_files() -> list[Path]:
-    return [path for pattern in CORES for path in sorted(ROOT.glob(pattern))]
+    return [path for paths in cores().values() for path in paths]
+
+
+def folders(*packages: str) -> list[Path]:
+    return [init.parent for package in packages for init in sorted(folder_of(package).rglob("__init__.py"))]
 
 
 def named(path: Path) -> str:
@@ -241,27 +131,19 @@ def test_every_package_says_what_it_is_for_and_that_it_is_typed() -> None:
             assert (package / "py.typed").exists(), f"{named(package)} has no py.typed"
 
 
-@pytest.mark.parametrize(
-    "package",
-    [
-        *(f"services/rostra/{name}" for name in ROLES if name != "gateway"),
-        "gateway/rostra/gateway",
-        "services/rostra/views",
-        "services/rostra/xds",
-        "services/rostra/rpc",
-        "services/rostra/model",
-        "services/rostra/agent",
-        "services/rostra/access",
-        "services/rostra/client",
-        "services/rostra/client/serving",
-    ],
-)
-def test_the_map_of_a_package_names_each_of_its_modules(package: str) -> None:
+MAPPED = (*ROLES, "xds", "agent", "client", "common/views", "common/rpc", "common/model", "common/access")
+
+
+@pytest.mark.parametrize("folder", [*(each for each in folders(*MAPPED) if each.name != "checks"), folder_of("common")], ids=named)
+def test_the_map_of_a_package_names_each_of_its_parts(folder: Path) -> None:
     """In the ``__init__.py``, in the order of the data."""
-    folder = ROOT / package
     text = (folder / "__init__.py").read_text()
-    modules = {path.stem for path in folder.glob("*.py")} - {"__init__", "__main__"}
-    assert {module for module in modules if f"``{module}``" not in text} == set()
+    parts = {path.stem for path in folder.glob("[!_]*.py")} | {path.parent.name for path in folder.glob("*/__init__.py")}
+    assert {part for part in parts if f"``{part}``" not in text} == set()
+
+
+def test_no_folder_of_a_service_has_too_many_modules() -> None:
+    assert [named(folder) for folder in folders(*ROLES, "xds", "agent") if len(list(folder.glob("[!_]*.py"))) > MAX_MODULES] == []
 
 
 def test_every_module_has_a_docstring() -> None:
@@ -269,7 +151,7 @@ def test_every_module_has_a_docstring() -> None:
 
 
 def test_every_core_that_is_listed_exists() -> None:
-    assert [pattern for pattern in CORES if not list(ROOT.glob(pattern))] == []
+    assert [pattern for pattern, paths in cores().items() if not paths] == []
 
 
 def test_cores_import_no_loop_no_socket_and_no_clock() -> None:
@@ -281,50 +163,23 @@ def test_cores_use_no_global_randomness() -> None:
     assert [(named(path), found) for path in core_files() if (found := GLOBAL_RANDOM & calls(path))] == []
 
 
-def test_the_client_leans_on_nothing_else_of_rostra() -> None:
-    """Programs import it without the libraries of the agent."""
-    found = strangers(ROOT / "services/rostra/client", {"rostra.client"})
-    assert [each for each in found if not each.startswith(f"{PROGRAMS_OF_USERS} imports rostra.v1")] == []
-
-
-@pytest.mark.parametrize("role", ROLES)
-def test_roles_know_each_other_by_contracts_clients_and_views_only(role: str) -> None:
-    folder = ROOT / ("gateway" if role == "gateway" else "services") / "rostra" / role
-    foreign = {"rostra.etcd"} if role == "consensus" else set()
-    assert strangers(folder, SHARED | foreign | {f"rostra.{role}"}) == []
-
-
-def test_xds_leans_on_what_roles_share_and_on_the_names_of_dns() -> None:
-    """A name must mean the same to both."""
-    names = {"rostra.dns.names", "rostra.dns.wire"}
-    assert strangers(ROOT / "services/rostra/xds", SHARED | names | {"rostra.xds", "rostra.envoy"}) == []
-
-
-@pytest.mark.parametrize(
-    "package", sorted({name.removeprefix("rostra.") for name in SHARED if (ROOT / "services" / name.replace(".", "/")).is_dir()})
-)
-def test_what_roles_share_knows_no_role(package: str) -> None:
-    assert strangers(ROOT / "services" / "rostra" / package, SHARED) == []
-
-
-def strangers(folder: Path, allowed: set[str]) -> list[str]:
-    """Imports of rostra's own modules that are in none of these packages."""
-    found = []
-    for path in sorted(folder.rglob("*.py")):
-        for module in imports(path):
-            is_known = any(module == name or module.startswith(f"{name}.") for name in allowed)
-            if module.startswith("rostra.") and not is_known:
-                found.append(f"{named(path)} imports {module}")
-    return found
+def test_imports_follow_the_layers_and_form_no_cycle() -> None:
+    """The contracts are in pyproject.toml. import-linter finds a package by its spec, which has only the first source root."""
+    script = (
+        "import rostra, sys; from importlinter.cli import lint_imports; "
+        "rostra.__spec__.submodule_search_locations = rostra.__path__; sys.exit(lint_imports(no_cache=True))"
+    )
+    done = subprocess.run([sys.executable, "-c", script], cwd=ROOT, capture_output=True, text=True, timeout=100, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.parametrize(
     ("called", "allowed"),
     [
-        ("insecure_channel", {"services/rostra/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
-        ("secure_channel", {"services/rostra/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
-        ("add_insecure_port", {"services/rostra/rpc/doors.py"}),
-        ("add_secure_port", {"services/rostra/rpc/doors.py"}),
+        ("insecure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
+        ("secure_channel", {"services/rostra/common/rpc/channels.py", CHECKS_OF_USERS, PROGRAMS_OF_USERS}),
+        ("add_insecure_port", {"services/rostra/common/rpc/doors.py"}),
+        ("add_secure_port", {"services/rostra/common/rpc/doors.py"}),
     ],
 )
 def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str, allowed: set[str]) -> None:
@@ -333,9 +188,9 @@ def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str,
 
 
 def test_nobody_goes_past_the_connector() -> None:
-    """``rostra.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
-    bare = {"rostra.rpc.channels.connect", "rostra.rpc.channels.PlainConnector", "rostra.rpc.channels"}
-    assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/tls/connector.py"]
+    """``rostra.common.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
+    bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels.PlainConnector", "rostra.common.rpc.channels"}
+    assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/common/tls/connector.py"]
 
 
 def test_client_commands_import_no_server_library() -> None:

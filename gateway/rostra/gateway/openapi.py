@@ -10,12 +10,12 @@ from typing import Any, Final
 
 import msgspec
 
-from rostra.gateway.answer import VARY, Answer, json_answer
+from rostra.gateway.api.base.route import JSON_TYPE, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES
-from rostra.gateway.encoding import indent_json
-from rostra.gateway.request import Request
+from rostra.gateway.http.answer import VARY, Answer, json_answer
+from rostra.gateway.http.encoding import indent_json
+from rostra.gateway.http.request import Request
 from rostra.gateway.responses import describe_responses
-from rostra.gateway.routes import JSON_TYPE, Route, Table
 
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys"}

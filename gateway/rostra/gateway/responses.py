@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from rostra.gateway import dns_over_https
-from rostra.gateway.rated_paths import operation_of
-from rostra.gateway.routes import JSON_TYPE, PAYLOAD_TYPE, Route
-from rostra.rpc.rates import Operation
+from rostra.common.rpc.rates import Operation
+from rostra.gateway.api.agent import dns_over_https
+from rostra.gateway.api.base.route import JSON_TYPE, PAYLOAD_TYPE, Route
+from rostra.gateway.server.rated_paths import operation_of
 
 TEXT_TYPE: Final = "text/plain"
 HTML_TYPE: Final = "text/html"

@@ -7,43 +7,22 @@ import logging
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 
+from rostra.common.rpc.rates import Rates
+from rostra.common.views.callers import Callers
+from rostra.common.views.reader import BarrierReader, BatchWriter
 from rostra.errors import NoPath
-from rostra.gateway.acl import AclEndpoints
-from rostra.gateway.acl_logins import LoginEndpoints
-from rostra.gateway.acl_questions import QuestionEndpoints
-from rostra.gateway.acl_templates import TemplateEndpoints
-from rostra.gateway.agent import AgentEndpoints
-from rostra.gateway.agent_metrics import Metrics
-from rostra.gateway.agent_tokens import AgentTokenEndpoint
-from rostra.gateway.autopilot import AutopilotApi, AutopilotEndpoints, NoAutopilot
-from rostra.gateway.catalog import CatalogReads
-from rostra.gateway.console.endpoints import ConsoleEndpoints
-from rostra.gateway.console.lists import ConsoleData, DnsExplanations, Lists
-from rostra.gateway.console.places import Places
-from rostra.gateway.console.situation import Situation
-from rostra.gateway.coordinates import CoordinateEndpoints
-from rostra.gateway.datacenters import DatacenterReads
-from rostra.gateway.dns_over_https import DnsApi, DnsOverHttps
-from rostra.gateway.door import Door
-from rostra.gateway.events import EventEndpoints
-from rostra.gateway.guard import Guard
-from rostra.gateway.keyring import KeyringEndpoints
-from rostra.gateway.keys import KeyEndpoints
-from rostra.gateway.local import LocalEndpoints
-from rostra.gateway.node_coordinates import NodeCoordinates
-from rostra.gateway.openapi import Pages
-from rostra.gateway.queries import QueryEndpoints
-from rostra.gateway.raft import RaftOperator
-from rostra.gateway.reads import Reads
-from rostra.gateway.remote_datacenters import AllDatacenters, Datacenters, SingleDatacenter
-from rostra.gateway.routes import AclRoutes, Endpoints, build_table
-from rostra.gateway.sessions import SessionEndpoints
-from rostra.gateway.settings import GatewaySettings, Limits
-from rostra.gateway.snapshot import SnapshotEndpoints
-from rostra.gateway.sockets import Sockets
-from rostra.gateway.status import StatusReads
-from rostra.gateway.transactions import TransactionEndpoint
-from rostra.gateway.upstreams import (
+from rostra.gateway.api.acl.acl import AclEndpoints
+from rostra.gateway.api.acl.logins import LoginEndpoints
+from rostra.gateway.api.acl.questions import QuestionEndpoints
+from rostra.gateway.api.acl.templates import TemplateEndpoints
+from rostra.gateway.api.agent.agent import AgentEndpoints
+from rostra.gateway.api.agent.dns_over_https import DnsApi, DnsOverHttps
+from rostra.gateway.api.agent.events import EventEndpoints
+from rostra.gateway.api.agent.local import LocalEndpoints
+from rostra.gateway.api.agent.metrics import Metrics
+from rostra.gateway.api.agent.tokens import AgentTokenEndpoint
+from rostra.gateway.api.base.remote_datacenters import Datacenters, SingleDatacenter
+from rostra.gateway.api.base.upstreams import (
     AclApi,
     AgentApi,
     Authorize,
@@ -58,11 +37,33 @@ from rostra.gateway.upstreams import (
     SessionApi,
     SnapshotApi,
 )
-from rostra.gateway.writes import CatalogWrites
-from rostra.rpc.rates import Rates
+from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogReads
+from rostra.gateway.api.discovery.datacenters import DatacenterReads
+from rostra.gateway.api.discovery.writes import CatalogWrites
+from rostra.gateway.api.kv.keys import KeyEndpoints
+from rostra.gateway.api.kv.sessions import SessionEndpoints
+from rostra.gateway.api.kv.transactions import TransactionEndpoint
+from rostra.gateway.api.operator.autopilot import AutopilotApi, AutopilotEndpoints, NoAutopilot
+from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
+from rostra.gateway.api.operator.keyring import KeyringEndpoints
+from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
+from rostra.gateway.api.operator.raft import RaftOperator
+from rostra.gateway.api.operator.snapshot import SnapshotEndpoints
+from rostra.gateway.api.operator.status import StatusReads
+from rostra.gateway.api.queries.queries import QueryEndpoints
+from rostra.gateway.console.endpoints import ConsoleEndpoints
+from rostra.gateway.console.lists import ConsoleData, DnsExplanations, Lists
+from rostra.gateway.console.places import Places
+from rostra.gateway.console.situation import Situation
+from rostra.gateway.openapi import Pages
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.routes import AclRoutes, Endpoints, build_table
+from rostra.gateway.server.door import Door
+from rostra.gateway.server.guard import Guard
+from rostra.gateway.server.sockets import Sockets
+from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.version import VERSION
-from rostra.views.callers import Callers
-from rostra.views.reader import BarrierReader, BatchWriter
 
 log = logging.getLogger("rostra.gateway")
 

@@ -1,55 +1,53 @@
 """The table of all endpoints. Routing, the ``Allow`` header and the API description are made from it.
 
-https://developer.hashicorp.com/consul/api-docs lists the endpoints. In a path that ends in ``{NAME}``, the name is the whole rest of the
-path, slashes included. Something may follow it, as in ``{NAME}/execute``: then only paths with that ending belong to the route.
+https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import cached_property
-from typing import Any, Final, Protocol, TypeAlias
+from collections.abc import Callable, Sequence
+from typing import Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.gateway import dns_over_https
-from rostra.gateway.acl import AclEndpoints
-from rostra.gateway.acl_logins import LoginBody, LoginEndpoints
-from rostra.gateway.acl_questions import ExplainBody, QuestionBody, QuestionEndpoints
-from rostra.gateway.acl_requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
-from rostra.gateway.acl_templates import TemplateEndpoints, VariablesBody
-from rostra.gateway.agent import AgentEndpoints
-from rostra.gateway.agent_metrics import Metrics
-from rostra.gateway.agent_tokens import AgentTokenBody, AgentTokenEndpoint
-from rostra.gateway.answer import Answer, StreamedAnswer
-from rostra.gateway.autopilot import AutopilotEndpoints, ConfigurationBody
-from rostra.gateway.catalog import CatalogReads
-from rostra.gateway.commands import CommandEndpoint
+from rostra.common.model.access import AccessKind
+from rostra.gateway.api.acl.acl import AclEndpoints
+from rostra.gateway.api.acl.logins import LoginBody, LoginEndpoints
+from rostra.gateway.api.acl.questions import ExplainBody, QuestionBody, QuestionEndpoints
+from rostra.gateway.api.acl.requests import AuthMethodBody, BindingRuleBody, BootstrapBody, PolicyBody, RoleBody, TokenBody
+from rostra.gateway.api.acl.templates import TemplateEndpoints, VariablesBody
+from rostra.gateway.api.agent import dns_over_https
+from rostra.gateway.api.agent.agent import AgentEndpoints
+from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
+from rostra.gateway.api.agent.events import EventEndpoints
+from rostra.gateway.api.agent.local import LocalEndpoints
+from rostra.gateway.api.agent.metrics import Metrics
+from rostra.gateway.api.agent.tokens import AgentTokenBody, AgentTokenEndpoint
+from rostra.gateway.api.base.route import JSON_TYPE, PAYLOAD_TYPE, Handler, PrepareRead, Route, Table
+from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.catalog import CatalogReads
+from rostra.gateway.api.discovery.datacenters import DatacenterReads
+from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, DeregisterBody, RegisterBody, TtlBody
+from rostra.gateway.api.discovery.writes import CatalogWrites
+from rostra.gateway.api.kv import watched
+from rostra.gateway.api.kv.keys import KeyEndpoints
+from rostra.gateway.api.kv.session_requests import SessionBody
+from rostra.gateway.api.kv.sessions import SessionEndpoints
+from rostra.gateway.api.kv.transaction_requests import OperationBody
+from rostra.gateway.api.kv.transactions import TransactionEndpoint
+from rostra.gateway.api.operator.autopilot import AutopilotEndpoints, ConfigurationBody
+from rostra.gateway.api.operator.coordinates import CoordinateBody, CoordinateEndpoints
+from rostra.gateway.api.operator.keyring import KeyBody, KeyringEndpoints
+from rostra.gateway.api.operator.raft import RaftOperator
+from rostra.gateway.api.operator.snapshot import FILE_TYPE, SnapshotEndpoints
+from rostra.gateway.api.operator.status import StatusReads
+from rostra.gateway.api.queries.queries import QueryEndpoints
+from rostra.gateway.api.queries.requests import QueryBody
 from rostra.gateway.console.endpoints import EVENT_STREAM, ConsoleEndpoints
-from rostra.gateway.coordinates import CoordinateBody, CoordinateEndpoints
-from rostra.gateway.datacenters import DatacenterReads
-from rostra.gateway.dns_over_https import DnsOverHttps
-from rostra.gateway.events import EventEndpoints
-from rostra.gateway.key_gets import KeyGet
-from rostra.gateway.keyring import KeyBody, KeyringEndpoints
-from rostra.gateway.keys import KeyEndpoints
-from rostra.gateway.local import LocalEndpoints
-from rostra.gateway.payloads import AgentCheckBody, AgentServiceBody, DeregisterBody, RegisterBody, TtlBody
-from rostra.gateway.queries import QueryEndpoints
-from rostra.gateway.query_requests import QueryBody
-from rostra.gateway.raft import RaftOperator
-from rostra.gateway.read import Read
-from rostra.gateway.remote_datacenters import AllDatacenters
-from rostra.gateway.request import READ_PARAMETERS, Request, check_namespace, check_partition, check_read_parameters
-from rostra.gateway.session_requests import SessionBody
-from rostra.gateway.sessions import SessionEndpoints
-from rostra.gateway.snapshot import FILE_TYPE, SnapshotEndpoints
-from rostra.gateway.status import StatusReads
-from rostra.gateway.transaction_requests import OperationBody
-from rostra.gateway.transactions import TransactionEndpoint
-from rostra.gateway.writes import CatalogWrites
-from rostra.model.access import AccessKind
+from rostra.gateway.http.answer import Answer, StreamedAnswer
+from rostra.gateway.http.request import READ_PARAMETERS, Request, check_namespace, check_partition, check_read_parameters
+from rostra.gateway.reads.read import Read
 
 NAMESPACED: Final = (*("/v1/agent/service", "/v1/agent/check", "/v1/agent/health/service/", "/v1/event/", "/v1/console/"),)
 """Prefixes of the paths, besides the catalog reads, that refuse a namespace or partition other than the default."""
@@ -66,14 +64,6 @@ READ_PATHS: Final = (
 UNRENDERED: Final = frozenset({"/v1/openapi.json", "/v1/openapi.html", "/v1/agent/monitor"})
 """GET endpoints without ``?pretty``: their answer is not JSON, or has a fixed layout."""
 
-SHORT_BYTES: Final = 1024
-JSON_TYPE: Final = "application/json"
-PAYLOAD_TYPE: Final = "application/octet-stream"
-
-Handler: TypeAlias = Callable[[Request], Awaitable[Answer | StreamedAnswer]]
-PrepareRead: TypeAlias = Callable[[Request], Read | KeyGet | None]
-"""Prepares a read from the request alone. Returns None if the request needs the handler."""
-
 
 class Pages(Protocol):
     """The endpoints that describe the table itself."""
@@ -81,93 +71,6 @@ class Pages(Protocol):
     async def front(self, request: Request) -> Answer: ...
 
     async def openapi(self, request: Request) -> Answer: ...
-
-
-class Route(Struct, frozen=True):
-    """One method of one path. A request is answered by the read that ``read`` returns. Without ``read``, or if it returns None, ``handle``
-    answers it."""
-
-    method: str
-    path: str
-    summary: str
-    handle: Handler | None = None
-    read: PrepareRead | None = None
-    parameters: Sequence[str] = ()
-    body: type[Struct] | None = None
-    is_list: bool = False
-    """Whether the body is a list of ``body``."""
-    media_type: str = JSON_TYPE
-    streams_body: bool = False
-    """The body may have any length. The handler receives it as ``Request.stream``."""
-    command: CommandEndpoint[Any] | None = None
-    """The endpoint behind ``handle``, if its work is one command."""
-
-    def is_long(self, body: bytes) -> bool:
-        """Whether this body may take so long to convert that it must wait for its turn (``rostra.rpc.time_slices``). Nothing may wait
-        between the turn and the conversion."""
-        return self.body is not None and len(body) > SHORT_BYTES
-
-    @property
-    def prefix(self) -> str:
-        """The path in front of ``{NAME}``."""
-        return self.path.partition("{")[0]
-
-    @property
-    def ending(self) -> str:
-        """The path behind ``{NAME}``; usually empty."""
-        return self.path.partition("}")[2]
-
-
-class Table:
-    """The routes, by path."""
-
-    def __init__(self, routes: Sequence[Route]) -> None:
-        self.routes = tuple(routes)
-
-    @cached_property
-    def by_path(self) -> Mapping[str, Mapping[str, Route]]:
-        """Prefix to method to route, without the routes that need an ending."""
-        found: dict[str, dict[str, Route]] = {}
-        for route in self.routes:
-            if not route.ending:
-                found.setdefault(route.prefix, {})[route.method] = route
-        return found
-
-    @cached_property
-    def _by_ending(self) -> Mapping[str, Mapping[str, Mapping[str, Route]]]:
-        """Prefix to ending to method to route."""
-        found: dict[str, dict[str, dict[str, Route]]] = {}
-        for route in self.routes:
-            if route.ending:
-                found.setdefault(route.prefix, {}).setdefault(route.ending, {})[route.method] = route
-        return found
-
-    def _methods(self, prefix: str, path: str) -> Mapping[str, Route]:
-        """The routes for ``path`` among those of its prefix, by method."""
-        endings = self._by_ending.get(prefix)
-        if endings is None:
-            return self.by_path[prefix]
-        tail = path[len(prefix) :]
-        return next((methods for ending, methods in endings.items() if tail.endswith(ending)), self.by_path[prefix])
-
-    def find(self, path: str) -> tuple[str, Mapping[str, Route]] | None:
-        """The prefix that serves ``path``, and its routes by method. An exact match has precedence, then the longest prefix that ends in a
-        slash."""
-        exact = self.by_path.get(path)
-        if exact is not None:
-            return path, exact
-        end = path.rfind("/")
-        while end > 0:
-            prefix = path[: end + 1]
-            if prefix in self.by_path:
-                return prefix, self._methods(prefix, path)
-            end = path.rfind("/", 0, end)
-        return None
-
-
-def allow(methods: Mapping[str, Route]) -> bytes:
-    """The ``Allow`` header, in Consul's order."""
-    return ",".join(["OPTIONS", *(method for method in ("GET", "POST", "PUT", "DELETE") if method in methods)]).encode()
 
 
 class AclRoutes(Struct, frozen=True, kw_only=True):
@@ -247,9 +150,9 @@ def _key_reads(endpoints: Endpoints) -> Sequence[Route]:
     return [
         Route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", keys.get, keys.read,
               ("raw", "recurse", "keys", "separator", "start-after", "limit")),
-        Route("GET", "/v1/session/info/{session}", "Shows a session.", *any_datacenter(catalog, CatalogReads.session)),
-        Route("GET", "/v1/session/node/{node}", "Lists the sessions of a node.", *any_datacenter(catalog, CatalogReads.node_sessions)),
-        Route("GET", "/v1/session/list", "Lists the sessions.", *any_datacenter(catalog, CatalogReads.sessions)),
+        Route("GET", "/v1/session/info/{session}", "Shows a session.", *any_datacenter(catalog, watched.session)),
+        Route("GET", "/v1/session/node/{node}", "Lists the sessions of a node.", *any_datacenter(catalog, watched.node_sessions)),
+        Route("GET", "/v1/session/list", "Lists the sessions.", *any_datacenter(catalog, watched.sessions)),
     ]  # fmt: skip
 
 

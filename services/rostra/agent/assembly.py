@@ -9,24 +9,24 @@ from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
-from rostra.role_clients.gossip import GossipClient
-from rostra.rpc.rates import Rates
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.rates import Rates
 
 if TYPE_CHECKING:  # a process without views does not import them
-    from rostra.agent.any_catalog import AnyCatalog
     from rostra.agent.control import Control
-    from rostra.agent.datacenters import DatacenterViews
     from rostra.agent.folder import DataFolder
-    from rostra.agent.keys import NearKeyReader
     from rostra.agent.process import Role
     from rostra.agent.tokens import AgentTokens
+    from rostra.agent.upstream.any_catalog import AnyCatalog
+    from rostra.agent.upstream.datacenters import DatacenterViews
+    from rostra.agent.upstream.keys import NearKeyReader
     from rostra.agent.wiring import Wiring
-    from rostra.config import Settings
-    from rostra.model.consensus import NearLog
-    from rostra.model.identity import Identity
-    from rostra.views.hub import Hub
-    from rostra.views.reader import CatalogWriter
-    from rostra.views.upstreams import Upstreams
+    from rostra.common.config import Settings
+    from rostra.common.model.consensus import NearLog
+    from rostra.common.model.identity import Identity
+    from rostra.common.views.hub import Hub
+    from rostra.common.views.reader import CatalogWriter
+    from rostra.common.views.upstreams import Upstreams
 
 
 class Assembly(Struct):

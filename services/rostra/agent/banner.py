@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rostra.config import Settings
-from rostra.model.identity import Identity
+from rostra.common.config import Settings
+from rostra.common.model.identity import Identity
 from rostra.version import VERSION
 
 

@@ -12,16 +12,16 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
-from rostra.access.operations import GossipOperation
 from rostra.agent.departure import Consensus, hand_over, try_to_leave_raft
 from rostra.agent.host import host_facts
 from rostra.agent.neighbours import end_neighbours
 from rostra.agent.process import Role
-from rostra.config import Settings
-from rostra.config.settings import AclTokens
+from rostra.common.access.operations import GossipOperation
+from rostra.common.config import Settings
+from rostra.common.config.settings import AclTokens
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import RostraError
-from rostra.model.identity import Identity
-from rostra.model.members import Member, MemberStatus
 from rostra.version import VERSION
 
 log = logging.getLogger("rostra.agent")

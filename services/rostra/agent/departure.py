@@ -11,8 +11,8 @@ import asyncio
 import logging
 from typing import Final, Protocol
 
+from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, RaftMember
 from rostra.errors import Conflict, NotFound, RostraError, Timeout, Unavailable
-from rostra.role_clients.consensus import Configuration, ConsensusStatus, RaftMember
 
 log = logging.getLogger("rostra.agent")
 

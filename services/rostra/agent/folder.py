@@ -16,9 +16,9 @@ import uuid
 from collections.abc import Sequence
 from pathlib import Path
 
-from rostra.durable import make_folder, replace_file
+from rostra.common.durable import make_folder, replace_file
+from rostra.common.locks import Taken, lock_file
 from rostra.errors import RostraError
-from rostra.locks import Taken, lock_file
 
 log = logging.getLogger("rostra.agent")
 

@@ -22,24 +22,24 @@ from typing import Final, Protocol
 import uvloop
 from msgspec.structs import replace
 
-from rostra.access.modes import enforces
 from rostra.agent.banner import banner
 from rostra.agent.folder import DataFolder
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
 from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.workers import end_with_parent
-from rostra.config import Loaded, Settings, load
-from rostra.config.effective import as_json
-from rostra.config.flags import asks_for_help
-from rostra.config.reload import changes
-from rostra.config.settings import AclTokens
+from rostra.common.access.modes import enforces
+from rostra.common.config import Loaded, Settings, load
+from rostra.common.config.effective import as_json
+from rostra.common.config.flags import asks_for_help
+from rostra.common.config.reload import changes
+from rostra.common.config.settings import AclTokens
+from rostra.common.model.identity import Identity
+from rostra.common.process_limits import set_agent_limits, shared_opener
+from rostra.common.role_clients.gossip import GossipClient, GossipStatus
+from rostra.common.telemetry import logs
+from rostra.common.telemetry.report import log_metrics
 from rostra.errors import ConfigError, PermissionDenied, RostraError
-from rostra.model.identity import Identity
-from rostra.process_limits import set_agent_limits, shared_opener
-from rostra.role_clients.gossip import GossipClient, GossipStatus
-from rostra.telemetry import logs
-from rostra.telemetry.report import log_metrics
 
 log = logging.getLogger("rostra.agent")
 
@@ -54,7 +54,7 @@ LOCAL_KEYS: Final = frozenset({"service", "services", "check", "checks", "discar
 def main(argv: Sequence[str], role: str | None) -> int:
     """Runs the process until a signal, ``rostra leave`` or a failure ends it. Returns the exit code."""
     if asks_for_help(argv):
-        from rostra.config.help import help_text
+        from rostra.common.config.help import help_text
 
         print(help_text(role))
         return EXIT_OK
@@ -133,13 +133,13 @@ class _Agent:
 
     async def run(self) -> int:
         from rostra.agent.assembly import Assembly
-        from rostra.agent.composition import compose
+        from rostra.agent.compose.composition import compose
         from rostra.agent.control import Control
         from rostra.agent.wiring import Wiring
-        from rostra.role_clients.consensus import ConsensusClient
-        from rostra.tls.certificates import ProcessCertificates
-        from rostra.tls.expiry_watch import ExpiryWatch
-        from rostra.tls.material import etcd_lifetimes, utc_now
+        from rostra.common.role_clients.consensus import ConsensusClient
+        from rostra.common.tls.certificates import ProcessCertificates
+        from rostra.common.tls.expiry_watch import ExpiryWatch
+        from rostra.common.tls.material import etcd_lifetimes, utc_now
 
         settings = self._loaded.settings
         certificates = ProcessCertificates(settings.tls)

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.config.values import ALL_ROLES
+from rostra.common.config.values import ALL_ROLES
 
 CONNECT_LIMIT_S: Final = 0.5
 _CREDENTIALS: Final = struct.Struct("3i")

@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from rostra.agent.process import Role, readiness
+from rostra.common.telemetry.metrics import MetricsDoor
 from rostra.errors import RostraError
-from rostra.telemetry.metrics import MetricsDoor
 
 if TYPE_CHECKING:
-    from rostra.agent.members import ServersByGossip
-    from rostra.views.hub import Hub
+    from rostra.agent.upstream.members import ServersByGossip
+    from rostra.common.views.hub import Hub
 
 
 class ViewsPart:

@@ -13,9 +13,9 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from rostra.agent.open_files import watch_open_files
+from rostra.common.telemetry.garbage import disable_full_collections
+from rostra.common.telemetry.metrics import watch_loop
 from rostra.errors import RostraError
-from rostra.telemetry.garbage import disable_full_collections
-from rostra.telemetry.metrics import watch_loop
 
 log = logging.getLogger("rostra.agent")
 

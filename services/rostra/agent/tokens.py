@@ -15,10 +15,10 @@ from typing import Final
 
 import msgspec
 
-from rostra.config.settings import Acl, AclTokens
-from rostra.durable import replace_file
+from rostra.common.config.settings import Acl, AclTokens
+from rostra.common.durable import replace_file
+from rostra.common.model.secret import SECRET, is_secret
 from rostra.errors import BadRequest, NotFound, RostraError
-from rostra.model.secret import SECRET, is_secret
 
 log = logging.getLogger("rostra.agent")
 

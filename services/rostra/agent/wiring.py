@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 from grpc import aio
 
-from rostra.config import Settings
-from rostra.config.roles import SERVER_ROLES
-from rostra.rpc.handlers import Handlers
-from rostra.rpc.inprocess import InProcessChannel
-from rostra.tls.certificates import ProcessCertificates
-from rostra.tls.connector import CertificateNames, SecureConnector
-from rostra.views.upstreams import FixedUpstreams, Upstream, Upstreams
+from rostra.common.config import Settings
+from rostra.common.config.roles import SERVER_ROLES
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.common.tls.certificates import ProcessCertificates
+from rostra.common.tls.connector import CertificateNames, SecureConnector
+from rostra.common.views.upstreams import FixedUpstreams, Upstream, Upstreams
 
 
 class Wiring:

@@ -17,11 +17,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from rostra.config.key import VARIABLE_PREFIX
+from rostra.common.config.key import VARIABLE_PREFIX
+from rostra.common.listening import UNIX
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.back_off import BackOff
 from rostra.errors import ConfigError
-from rostra.listening import UNIX
-from rostra.model.identity import Identity
-from rostra.rpc.back_off import BackOff
 
 PARENT_VARIABLE: Final = "_ROSTRA_PARENT"
 _FILE: Final = "dns-workers.json"

@@ -8,8 +8,8 @@ from typing import Final
 
 from prometheus_client import Counter, Gauge, Histogram
 
-from rostra.model.autopilot import AutopilotState
-from rostra.telemetry.consul_names import ConsulMetrics, MetricKind
+from rostra.common.model.autopilot import AutopilotState
+from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 
 APPLIED_INDEX: Final = Gauge("rostra_catalog_applied_index", "Last log entry applied")
 APPLIED: Final = Counter("rostra_catalog_applied_entries", "Log entries applied")

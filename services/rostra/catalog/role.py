@@ -11,55 +11,55 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.access.modes import enforces
 from rostra.catalog import metrics
-from rostra.catalog.access_control import AccessControl, AccessSettings
-from rostra.catalog.access_leader import AccessLeader
-from rostra.catalog.access_replica import AccessReplica
-from rostra.catalog.access_servicer import AclServicer
-from rostra.catalog.agreement import ServerAgreement, Surroundings
-from rostra.catalog.audit_file import AuditFile, AuditSettings
-from rostra.catalog.audit_log import AuditLog
-from rostra.catalog.autopilot import Autopilot
-from rostra.catalog.autopilot_client import AutopilotClient
-from rostra.catalog.command_writer import CommandWriter
-from rostra.catalog.console_servicer import ConsoleServicer
-from rostra.catalog.datacenters import ConnectElsewhere, DatacenterRouter, nowhere
-from rostra.catalog.driver import CatalogDriver
-from rostra.catalog.duplicate_ids import refuse_duplicate_id
-from rostra.catalog.keys_servicer import KeyValueServicer
-from rostra.catalog.leader_channel import LeaderChannel
-from rostra.catalog.leader_loop import LeaderLoop
-from rostra.catalog.leadership import LeadershipWatch
-from rostra.catalog.member_tracker import MemberTracker
-from rostra.catalog.missing_nodes import MissingNodes
-from rostra.catalog.near_keys import NearKeys
-from rostra.catalog.parts import CatalogParts
-from rostra.catalog.queries_servicer import QueryServicer
-from rostra.catalog.read_rounds import ReadRounds
-from rostra.catalog.registration_servicer import RegistrationServicer
-from rostra.catalog.replication_servicer import AclReplicationServicer
-from rostra.catalog.servicer import CatalogServicer
-from rostra.catalog.session_expiry import SessionExpiry
-from rostra.catalog.session_renewals import SessionRenewals
-from rostra.catalog.sessions_servicer import SessionServicer
-from rostra.catalog.snapshot_servicer import SnapshotServicer
-from rostra.catalog.stream_servicer import CatalogStreamServicer, another_cluster
-from rostra.catalog.succession import Succession
-from rostra.catalog.token_topics import TokenTopics
-from rostra.catalog.write_service import ClientWrites, NearWriter
+from rostra.catalog.acl.leader import AccessLeader
+from rostra.catalog.acl.replica import AccessReplica
+from rostra.catalog.acl.replication_servicer import AclReplicationServicer
+from rostra.catalog.acl.servicer import AclServicer
+from rostra.catalog.backup.servicer import SnapshotServicer
+from rostra.catalog.cluster.autopilot import Autopilot
+from rostra.catalog.cluster.autopilot_client import AutopilotClient
+from rostra.catalog.cluster.leader_loop import LeaderLoop
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.cluster.missing_nodes import MissingNodes
+from rostra.catalog.cluster.succession import Succession
+from rostra.catalog.console.servicer import ConsoleServicer
+from rostra.catalog.discovery.registration_servicer import RegistrationServicer
+from rostra.catalog.discovery.servicer import CatalogServicer
+from rostra.catalog.driver.command_writer import CommandWriter
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.driver.duplicate_ids import refuse_duplicate_id
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.driver.read_rounds import ReadRounds
+from rostra.catalog.kv.near_keys import NearKeys
+from rostra.catalog.kv.servicer import KeyValueServicer
+from rostra.catalog.queries.servicer import QueryServicer
+from rostra.catalog.serving.access_control import AccessControl, AccessSettings
+from rostra.catalog.serving.agreement import ServerAgreement, Surroundings
+from rostra.catalog.serving.audit_file import AuditFile, AuditSettings
+from rostra.catalog.serving.audit_log import AuditLog
+from rostra.catalog.serving.datacenters import ConnectElsewhere, DatacenterRouter, nowhere
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.token_topics import TokenTopics
+from rostra.catalog.serving.write_service import ClientWrites, NearWriter
+from rostra.catalog.sessions.expiry import SessionExpiry
+from rostra.catalog.sessions.renewals import SessionRenewals
+from rostra.catalog.sessions.servicer import SessionServicer
+from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
+from rostra.common.access.modes import enforces
+from rostra.common.model.access import MANAGEMENT_POLICY
+from rostra.common.model.autopilot import AutopilotConfiguration
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.identity import Identity
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.views.reader import CatalogWriter
+from rostra.common.views.silence import ASKED_CONTACT_S
 from rostra.errors import NotReady, NotServed
-from rostra.model.access import MANAGEMENT_POLICY
-from rostra.model.autopilot import AutopilotConfiguration
-from rostra.model.catalog import Command
-from rostra.model.consistency import Consistency
-from rostra.model.identity import Identity
-from rostra.model.topics import ACCESS_TOPIC
-from rostra.role_clients.consensus import ConsensusClient
-from rostra.role_clients.gossip import GossipClient
-from rostra.rpc.hold_time import HOLD_S
-from rostra.views.reader import CatalogWriter
-from rostra.views.silence import ASKED_CONTACT_S
 
 log = logging.getLogger("rostra.catalog")
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from rostra.config.document import Node, SyntaxProblem, Table, read_hcl, read_json
+from rostra.common.document import Node, SyntaxProblem, Table, read_hcl, read_json
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest, ConfigError
-from rostra.text_files import decode
 
 ACRONYMS = frozenset({"grpc", "http", "id", "tcp", "tls", "ttl", "udp"})
 USERS_KEYS = frozenset({"Header", "Meta", "TaggedAddresses"})

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from rostra.cli.flags import HelpAsked, Parser
 from rostra.cli.main import COMMANDS, SERVERS, function_of
-from rostra.config.key import Kind
-from rostra.config.keys import GROUPS
+from rostra.common.config.key import Kind
+from rostra.common.config.keys import GROUPS
 
 FILES = ("path", "FILE", "FOLDER")
 """Words that say, in the name of a value, that it is a file."""

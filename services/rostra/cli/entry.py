@@ -18,7 +18,7 @@ def main() -> int:
         from rostra.agent.signals import hold_signals
 
         hold_signals()
-        gc.set_threshold(OBJECTS_AT_START)  # until rostra.telemetry.garbage sets it
+        gc.set_threshold(OBJECTS_AT_START)  # until rostra.common.telemetry.garbage sets it
     from rostra.cli.main import main as run
 
     return run()

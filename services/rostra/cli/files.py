@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO
 
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
-from rostra.text_files import decode
 
 FOR_ALL, FOR_OWNER = 0o644, 0o600
 
@@ -63,7 +63,7 @@ def data_of(argument: str, doing: str = "Error!") -> bytes:
 
 
 def text_of(argument: str, what: str) -> str:
-    """The text that an argument stands for, in any encoding that ``rostra.text_files`` knows. ``what`` names it in errors."""
+    """The text that an argument stands for, in any encoding that ``rostra.common.text_files`` knows. ``what`` names it in errors."""
     try:
         return decode(data_of(argument, f"Error loading {what}:"))
     except ValueError as error:

@@ -19,8 +19,8 @@ from contextlib import suppress
 from typing import Any, Final, NoReturn
 
 from rostra.cli.output import complain
+from rostra.common.terminal import width
 from rostra.errors import BadRequest
-from rostra.terminal import width
 
 HELP_FLAGS = ("-h", "-help", "--h", "--help")
 WIDTH = 80
@@ -254,7 +254,7 @@ def _unsigned(text: str) -> int:
 
 
 def _duration(text: str) -> float:
-    from rostra.config.durations import parse_duration  # only those who give one pay for it
+    from rostra.common.durations import parse_duration  # only those who give one pay for it
 
     try:
         return parse_duration(text)

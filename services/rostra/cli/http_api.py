@@ -226,7 +226,7 @@ class _Agent:
         self._server_name = ""
 
     def use_tls(self, *, ca_file: str, ca_path: str, certificate: str, key: str, server_name: str, is_verified: bool) -> None:
-        from rostra.client_tls import client_context
+        from rostra.common.client_tls import client_context
 
         try:
             self._context = client_context(is_verified=is_verified, ca_file=ca_file, ca_path=ca_path)

@@ -18,8 +18,8 @@ from rostra.cli.flags import HELP_FLAGS, HelpAsked, did_you_mean
 from rostra.cli.missing import MISSING, missing
 from rostra.cli.output import complain
 from rostra.cli.streams import WRITE_ERRORS, give_up_output, open_streams
+from rostra.common.terminal import width
 from rostra.errors import RostraError
-from rostra.terminal import width
 
 SERVERS = {
     "agent": "Run an agent: all roles of a node in one process",

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest
-from rostra.text_files import decode
 
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""

@@ -15,7 +15,8 @@ docs/guides/python.md has more.
 ``health``      instances of services; ``choosing`` keeps the lists behind ``choose``
 ``keys``        keys and values
 ``locks``       locks and elections, with ``sessions``
-``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio
+``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;
+                ``program`` has its values
 ``values``      what all of them take and give
 ``errors``      what can go wrong
 ``sync``        all of it without async, run by ``portal``

@@ -16,14 +16,16 @@ import logging
 import random
 import socket
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import cycle
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
 
 from rostra.client.errors import BadSetting, ClientError, Forbidden, NotReachable, Refused
+from rostra.client.program import Program as Program
+from rostra.client.program import Result as Result
 from rostra.client.settings import Settings
 from rostra.client.values import Check, Service, Status
 
@@ -85,26 +87,6 @@ def registered(
     own_id = str(uuid.uuid4())
     node = node or f"{socket.gethostname().partition('.')[0]}-{own_id[:8]}"
     return Registration(Program(own_id, node, address, grace, service, results_of(service)), ways)
-
-
-@dataclass(frozen=True, slots=True)
-class Result:
-    """The status of a check, and a text about it."""
-
-    status: Status
-    output: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Program:
-    """What the catalog is to have. ``results`` are by check ID."""
-
-    id: str
-    node: str
-    address: str
-    grace: float
-    service: Service
-    results: Mapping[str, Result]
 
 
 class Registration:

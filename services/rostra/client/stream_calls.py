@@ -5,19 +5,17 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import grpc
 from grpc import aio
 
 from rostra.client.errors import BadSetting, ClientError, Forbidden, NotReachable, Refused
+from rostra.client.program import Program
 from rostra.client.settings import Settings
 from rostra.client.values import Status
 from rostra.v1 import catalog_pb2, common_pb2, registration_pb2
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
-
-if TYPE_CHECKING:
-    from rostra.client.stream import Program
 
 _OPTIONS: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 _STATUSES: Final[dict[Status, Any]] = {

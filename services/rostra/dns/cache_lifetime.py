@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dnslib
 
-from rostra.dns.wire import RRType
+from rostra.dns.core.wire import RRType
 
 
 def lifetime_s(message: bytes) -> int:

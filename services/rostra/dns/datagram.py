@@ -12,9 +12,9 @@ import socket
 from typing import Any, Final
 
 from rostra.dns import metrics
+from rostra.dns.core.wire import Transport
 from rostra.dns.rate_limit import Ruling
 from rostra.dns.responder import Responder
-from rostra.dns.wire import Transport
 
 BURST: Final = 64
 """Datagrams read in one turn of the event loop, so that other tasks get their turn during a flood."""

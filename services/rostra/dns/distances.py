@@ -7,10 +7,10 @@ import contextlib
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol
 
-from rostra.dns.choices import Distance
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.nearness import distances_from
+from rostra.dns.core.choices import Distance
 from rostra.errors import RostraError
-from rostra.model.coordinates import Coordinate
-from rostra.model.nearness import distances_from
 
 REFRESH_S: Final = 10.0
 """Coordinates drift slowly; Consul's agents send them every 15 s."""

@@ -9,12 +9,12 @@ import socket
 import ssl
 from typing import Final
 
-from rostra.accepting import Listener
+from rostra.common.accepting import Listener
+from rostra.common.listening import UNIX, bind_path, bind_port
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
 from rostra.errors import AddressTaken, RostraError
-from rostra.listening import UNIX, bind_path, bind_port
 
 log = logging.getLogger("rostra.dns")
 

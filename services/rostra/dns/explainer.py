@@ -9,18 +9,18 @@ from typing import Final, Protocol, TypeAlias
 
 from msgspec import Struct
 
-from rostra.dns.explanations import HIDDEN, NO_NAME, Explanation, count_answered, explain, is_askable
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import SERVICES, Topic, TopicKind, instance_key
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.views.reader import Reader
+from rostra.common.views.view import View
+from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_answered, explain, is_askable
+from rostra.dns.core.service_answers import find_service
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.view_reader import ViewReader
 from rostra.dns.responder import Responder, render
-from rostra.dns.service_answers import find_service
-from rostra.dns.settings import DnsSettings
-from rostra.dns.view_reader import ViewReader
 from rostra.errors import Busy, NoPath, PermissionDenied, Timeout, Unavailable
-from rostra.model.catalog import ServiceInstance
-from rostra.model.consistency import Consistency
-from rostra.model.topics import SERVICES, Topic, TopicKind, instance_key
-from rostra.rpc.time_slices import in_slices
-from rostra.views.reader import Reader
-from rostra.views.view import View
 
 InstanceName: TypeAlias = tuple[str, str]
 """Node name and service ID."""

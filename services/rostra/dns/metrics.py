@@ -9,7 +9,7 @@ from prometheus_client import REGISTRY, Counter, Gauge
 from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from rostra.dns.wire import Rcode, Transport
+from rostra.dns.core.wire import Rcode, Transport
 
 ANSWERS: Final[dict[Transport, list[int]]] = {transport: [0] * 16 for transport in Transport}
 """Answers by transport and by response code, the low half of the fourth byte of an answer."""

@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final, Protocol, TypeVar
 
-from rostra.config.durations import parse_duration
-from rostra.dns.found_queries import FoundQuery
-from rostra.dns.settings import DnsSettings
+from rostra.common.durations import parse_duration
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.role_clients.queries import Asker, QueryClient
+from rostra.common.rpc.caller import acting_for
+from rostra.dns.core.found_queries import FoundQuery
+from rostra.dns.core.settings import DnsSettings
 from rostra.errors import BadRequest, Busy, NotFound, RostraError, Timeout
-from rostra.model.consistency import Consistency
-from rostra.role_clients.catalog import ReadOptions
-from rostra.role_clients.queries import Asker, QueryClient
-from rostra.rpc.caller import acting_for
 
 T = TypeVar("T")
 

@@ -6,7 +6,7 @@ import logging
 
 from dnslib import QTYPE, RCODE, DNSError, DNSRecord
 
-from rostra.dns.wire import Transport
+from rostra.dns.core.wire import Transport
 
 log = logging.getLogger("rostra.dns")
 

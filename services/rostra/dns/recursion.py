@@ -5,9 +5,9 @@ from __future__ import annotations
 import random
 from typing import Protocol
 
-from rostra.dns.answer import Answer
-from rostra.dns.core import OutsideName
-from rostra.dns.settings import DnsSettings
+from rostra.dns.core.answer import Answer
+from rostra.dns.core.core import OutsideName
+from rostra.dns.core.settings import DnsSettings
 
 
 class Recursion(Protocol):

@@ -24,11 +24,11 @@ import dns.rcode
 import dns.rdatatype
 import dns.rrset
 
-from rostra.dns.answer import Answer, ErrorCode, ExtendedError
-from rostra.dns.core import OutsideName
-from rostra.dns.records import Record
-from rostra.dns.settings import DnsSettings
-from rostra.dns.wire import AD, CD, UDP_SIZE, Rcode, pack_name
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError
+from rostra.dns.core.core import OutsideName
+from rostra.dns.core.records import Record
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import AD, CD, UDP_SIZE, Rcode, pack_name
 from rostra.errors import ConfigError
 
 DNS_PORT: Final = 53

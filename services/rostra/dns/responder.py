@@ -9,23 +9,23 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Entry, Topic
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.views.reader import Reader
+from rostra.common.views.view import View
 from rostra.dns import metrics, question_log
-from rostra.dns.answer import ErrorCode, ExtendedError
-from rostra.dns.choices import Distance
-from rostra.dns.core import Core, OtherDatacenter, Outcome, OutsideName
-from rostra.dns.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
+from rostra.dns.core.answer import ErrorCode, ExtendedError
+from rostra.dns.core.choices import Distance
+from rostra.dns.core.core import Core, OtherDatacenter, Outcome, OutsideName
+from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, FoundQuery, MissingQuery
+from rostra.dns.core.view_reader import GetView, MissingView
+from rostra.dns.core.wire import Transport
 from rostra.dns.freshness import Freshness
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
 from rostra.dns.recursion import Recursion
-from rostra.dns.view_reader import GetView, MissingView
-from rostra.dns.wire import Transport
 from rostra.errors import Busy, NotReady, RostraError
-from rostra.model.consistency import Consistency
-from rostra.model.topics import Entry, Topic
-from rostra.rpc.time_slices import in_slices
-from rostra.views.reader import Reader
-from rostra.views.view import View
 
 REPORT_INTERVAL_S: Final = 60.0
 MAX_ROUNDS: Final = 12

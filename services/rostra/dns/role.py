@@ -10,7 +10,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.dns.core import Core
+from rostra.common.model.addresses import host_port
+from rostra.common.model.catalog import CONSUL_SERVICE
+from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
+from rostra.common.views.reader import Reader
+from rostra.dns.core.core import Core
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.driver import Driver
 from rostra.dns.explainer import DatacenterReaders, Explainer, Readers
@@ -18,12 +23,7 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.dns.servicer import DnsServicer
-from rostra.dns.settings import DnsSettings
 from rostra.errors import RostraError
-from rostra.model.addresses import host_port
-from rostra.model.catalog import CONSUL_SERVICE
-from rostra.model.topics import NODES, SERVICES, Topic, TopicKind
-from rostra.views.reader import Reader
 
 _ALWAYS: Final = (NODES, SERVICES, Topic(TopicKind.SERVICE, CONSUL_SERVICE))
 _RETRY_S: Final = 0.5

@@ -5,12 +5,12 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Any, Final
 
+from rostra.common.rpc.inprocess import IN_PROCESS
 from rostra.dns.cache_lifetime import lifetime_s
+from rostra.dns.core.wire import Transport
 from rostra.dns.explainer import Explainer
 from rostra.dns.responder import Responder
-from rostra.dns.wire import Transport
 from rostra.errors import BadRequest
-from rostra.rpc.inprocess import IN_PROCESS
 from rostra.v1 import dns_pb2, dns_pb2_grpc
 
 _NO_CLIENT: Final = "0.0.0.0"  # noqa: S104 - an address that is in no network that may use recursors

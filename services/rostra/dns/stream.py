@@ -8,8 +8,8 @@ from collections import Counter
 from typing import Final, cast
 
 from rostra.dns import metrics
+from rostra.dns.core.wire import HEADER_SIZE, Transport
 from rostra.dns.responder import Responder
-from rostra.dns.wire import HEADER_SIZE, Transport
 
 MAX_WAITING: Final = 64
 """Maximum number of questions of one connection that wait for a view or a recursor. Until one is answered, no more data is read."""

@@ -15,21 +15,20 @@ from typing import Final, assert_never
 from msgspec import Struct
 
 from rostra.errors import NotFound
-from rostra.gossip.address import Address
-from rostra.gossip.awareness import Awareness
-from rostra.gossip.broadcasts import BroadcastQueue
-from rostra.gossip.coordinates import CoordinateClient, decode_coordinate, encode_coordinate
-from rostra.gossip.departure import Departure, LeaveStep
-from rostra.gossip.dissemination import Dissemination, SerfQueues
 from rostra.gossip.effects import ExchangeDone, ExchangeKind, OpenStream, Output
-from rostra.gossip.membership import Admit, Membership, Node, NodeState, admit_all
-from rostra.gossip.merging import merge, size
-from rostra.gossip.probe import Acked, Found, PingStream, ProbeOutput, Prober, Send, reply_address
-from rostra.gossip.queries import QueryKey, QueryRequest
-from rostra.gossip.serf import SerfLayer
-from rostra.gossip.serf_members import FASTER_WHEN_CUT_OFF
-from rostra.gossip.timing import Timing
-from rostra.gossip.versions import OURS, Versions
+from rostra.gossip.serf.departure import Departure, LeaveStep
+from rostra.gossip.serf.members import FASTER_WHEN_CUT_OFF
+from rostra.gossip.serf.merging import merge, size
+from rostra.gossip.serf.queries import QueryKey, QueryRequest
+from rostra.gossip.serf.serf import SerfLayer
+from rostra.gossip.swim.awareness import Awareness
+from rostra.gossip.swim.broadcasts import BroadcastQueue
+from rostra.gossip.swim.coordinates import CoordinateClient, decode_coordinate, encode_coordinate
+from rostra.gossip.swim.dissemination import Dissemination, SerfQueues
+from rostra.gossip.swim.membership import Admit, Membership, Node, NodeState, admit_all
+from rostra.gossip.swim.probe import Acked, Found, PingStream, ProbeOutput, Prober, Send, reply_address
+from rostra.gossip.swim.timing import Timing
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import (
@@ -49,7 +48,8 @@ from rostra.gossip.wire.messages import (
 from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.streams import encode_stream
 from rostra.gossip.wire.tags import encode_tags, same_id
-from rostra.gossip.work_queue import CooperativeTask, WorkQueue
+from rostra.gossip.wire.versions import OURS, Versions
+from rostra.gossip.wire.work_queue import CooperativeTask, WorkQueue
 
 _JOINS_OF_FOUND_MAX: Final = 8
 """Nodes that a search has found are not joined while this many joins are under way. One join often brings all the others."""

@@ -14,11 +14,11 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from rostra.gossip.address import Address
-from rostra.gossip.admission import Networks
 from rostra.gossip.core import Core
 from rostra.gossip.effects import CoreEvent, OpenStream
+from rostra.gossip.swim.admission import Networks
 from rostra.gossip.transport import PacketSocket
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import StreamMessage

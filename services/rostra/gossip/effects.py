@@ -7,10 +7,10 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec import Struct, field
 
-from rostra.gossip.address import Address
-from rostra.gossip.departure import LeaveProgress
-from rostra.gossip.dissemination import SendPacket
-from rostra.gossip.serf import SerfEvent
+from rostra.gossip.serf.departure import LeaveProgress
+from rostra.gossip.serf.serf import SerfEvent
+from rostra.gossip.swim.dissemination import SendPacket
+from rostra.gossip.wire.address import Address
 
 
 class ExchangeKind(enum.Enum):

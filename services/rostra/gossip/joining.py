@@ -12,7 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.errors import BadRequest, Unavailable
-from rostra.gossip.address import Address
+from rostra.gossip.wire.address import Address
 
 _log = logging.getLogger("rostra.gossip")
 

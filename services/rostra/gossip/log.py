@@ -5,14 +5,14 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from rostra.gossip.departure import LeaveProgress
+from rostra.common.model.addresses import host_port
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind
 from rostra.gossip.effects import CoreEvent, ExchangeDone, ExchangeKind
-from rostra.gossip.membership import NameClaimed, NodeSuspected, Refuted
-from rostra.gossip.query_responses import KeysChanged
-from rostra.gossip.serf import NameLost
+from rostra.gossip.serf.departure import LeaveProgress
+from rostra.gossip.serf.query_responses import KeysChanged
+from rostra.gossip.serf.serf import NameLost
+from rostra.gossip.swim.membership import NameClaimed, NodeSuspected, Refuted
 from rostra.gossip.wire.serf_messages import UserEvent
-from rostra.model.addresses import host_port
-from rostra.model.members import Member, MemberChange, MemberChangeKind
 
 _log = logging.getLogger("rostra.gossip")
 

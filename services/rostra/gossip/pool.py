@@ -14,36 +14,36 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.addresses import host_port
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
 from rostra.gossip import transport
-from rostra.gossip.address import Address
-from rostra.gossip.admission import ANYWHERE, Networks
 from rostra.gossip.core import Core, CoreConfig
-from rostra.gossip.departure import LeaveProgress, LeaveStep
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
 from rostra.gossip.driver import Driver
 from rostra.gossip.effects import CoreEvent, ExchangeDone
 from rostra.gossip.feed import Feed, FeedSubscription
 from rostra.gossip.joining import JoinResult, RetryJoin, resolve
-from rostra.gossip.key_queries import KeyOperation
-from rostra.gossip.keyring import Keyring, encode_key
 from rostra.gossip.log import PoolLog
-from rostra.gossip.membership import Admit, admit_all
 from rostra.gossip.persistence import Persistence
-from rostra.gossip.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
-from rostra.gossip.query_responses import KeysChanged, QueryReceived
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
-from rostra.gossip.serf import NameLost
+from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
+from rostra.gossip.serf.key_queries import KeyOperation
+from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
+from rostra.gossip.serf.query_responses import KeysChanged, QueryReceived
+from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
-from rostra.gossip.timing import LAN, Timing
-from rostra.gossip.versions import OURS, Versions
+from rostra.gossip.swim.admission import ANYWHERE, Networks
+from rostra.gossip.swim.membership import Admit, admit_all
+from rostra.gossip.swim.timing import LAN, Timing
 from rostra.gossip.wire import limits
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason
+from rostra.gossip.wire.keyring import Keyring, encode_key
 from rostra.gossip.wire.serf_messages import KeyRequest, UserEvent, encode_serf
-from rostra.model.addresses import host_port
-from rostra.model.coordinates import Coordinate
-from rostra.model.members import Member, MemberChange, MemberStatus
+from rostra.gossip.wire.versions import OURS, Versions
 
 _log = logging.getLogger("rostra.gossip")
 

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 from msgspec import Struct
 
-from rostra.gossip.queries import QueryAcked, QueryAnswered, QueryClosed, QueryEvent
+from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryEvent
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.serf_messages import KeyResponse, decode_query_payload
 

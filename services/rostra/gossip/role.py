@@ -8,12 +8,12 @@ import random
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from rostra.common.model.identity import Identity
+from rostra.common.telemetry.metrics import expose_stats
 from rostra.errors import NotFound
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.servers import flood_join, is_known_to_servers, report_servers
 from rostra.gossip.servicer import GossipServicer
-from rostra.model.identity import Identity
-from rostra.telemetry.metrics import expose_stats
 
 log = logging.getLogger("rostra.gossip")
 

@@ -12,17 +12,17 @@ import random
 from collections.abc import Sequence
 from typing import Final
 
+from rostra.common.model.addresses import host_port
+from rostra.common.model.members import Member, MemberChange, MemberStatus
+from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE, is_server, server_address
 from rostra.errors import Resync
-from rostra.gossip.conflict import known_member
 from rostra.gossip.feed import FeedSubscription
 from rostra.gossip.pool import Pool
-from rostra.gossip.queries import QueryAnswered, QueryRequest
-from rostra.gossip.query_responses import CONFLICT_QUERY
+from rostra.gossip.serf.conflict import known_member
+from rostra.gossip.serf.queries import QueryAnswered, QueryRequest
+from rostra.gossip.serf.query_responses import CONFLICT_QUERY
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.filters import TagFilter
-from rostra.model.addresses import host_port
-from rostra.model.members import Member, MemberChange, MemberStatus
-from rostra.model.servers import ROLE_TAG, SERVER_ROLE, is_server, server_address
 
 log = logging.getLogger("rostra.gossip")
 

@@ -6,20 +6,20 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.proto import coordinates_to_proto
+from rostra.common.rpc.hello import make_hello
+from rostra.common.rpc.pages import first_page
 from rostra.errors import BadRequest, Resync, Unavailable
 from rostra.gossip.feed import FeedSubscription
 from rostra.gossip.joining import JoinResult
-from rostra.gossip.key_queries import KeyOperation
 from rostra.gossip.pool import PoolWatch
 from rostra.gossip.query_run import KeyringResult
+from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.wire.boxes import KEY_SIZES
 from rostra.gossip.wire.serf_messages import UserEvent
-from rostra.model.coordinates import Coordinate
-from rostra.model.identity import Identity
-from rostra.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.model.proto import coordinates_to_proto
-from rostra.rpc.hello import make_hello
-from rostra.rpc.pages import first_page
 from rostra.v1 import common_pb2, gossip_pb2, gossip_pb2_grpc
 from rostra.version import VERSION
 

@@ -14,9 +14,9 @@ from typing import Final
 
 import msgspec
 
-from rostra.durable import make_folder, replace_file
+from rostra.common.durable import make_folder, replace_file
 from rostra.errors import BadRequest, ConfigError
-from rostra.gossip.keyring import decode_key, encode_key
+from rostra.gossip.wire.keyring import decode_key, encode_key
 
 _FORMAT: Final = 1
 

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final, cast
 
 from rostra.errors import Unavailable
-from rostra.gossip.address import Address
+from rostra.gossip.wire.address import Address
 
 _BIND_ATTEMPTS: Final = 16
 _UDP_BUFFER_BYTES: Final = 2 * 1024 * 1024

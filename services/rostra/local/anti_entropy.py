@@ -15,13 +15,13 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, Node, Registration, Service
+from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.refusals import Refusals
 from rostra.local.rules import MAX_SYNC_BYTES, command_bytes
 from rostra.local.spellings import catalog_key
-from rostra.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Deregistration, Node, Registration, Service
-from rostra.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 
 CHECKS_AT_ONCE: Final = 32
 """Most checks that one command carries together with their service."""

@@ -15,15 +15,15 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Node, Service
+from rostra.common.model.plain import plain_service
+from rostra.common.model.rules import check_service_and_checks
+from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
 from rostra.errors import BadRequest, NotFound
 from rostra.local.checks.alias import alias_outcome
 from rostra.local.records import MANY, CheckState, Registered, ServiceState, after_run, with_status
 from rostra.local.rules import check_size, name_checks, validated, with_tagged_addresses
 from rostra.local.spellings import Spellings, catalog_key
-from rostra.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, Check, HealthStatus, Node, Service
-from rostra.model.plain import plain_service
-from rostra.model.rules import check_service_and_checks
-from rostra.model.topics import SEPARATOR, node_check_key, node_service_key
 
 
 def maintenance_check_id(service_id: str) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final, Protocol
 
-from rostra.access.caller import UNKNOWN_TOKEN
+from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.errors import PermissionDenied, RostraError
 
 

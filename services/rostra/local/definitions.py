@@ -1,16 +1,17 @@
-"""Converts services and checks from configuration files. ``rostra.config`` passes them as dictionaries with Consul's snake_case keys."""
+"""Converts services and checks from configuration files. ``rostra.common.config`` passes them as dictionaries with Consul's snake_case
+keys."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from rostra.config.durations import parse_duration
+from rostra.common.durations import parse_duration
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, ServiceAddress, Weights
+from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.errors import BadRequest
 from rostra.local.core import Definitions
 from rostra.local.rules import is_script, name_checks
-from rostra.model.catalog import Check, CheckDefinition, HealthStatus, Service, ServiceAddress, Weights
-from rostra.model.topics import node_check_key, node_service_key
 
 _CONVERTED: Final = ("args", "header", "h2ping_plaintext")
 _DURATIONS: Final = tuple(name.removesuffix("_s") for name in CheckDefinition.__struct_fields__ if name.endswith("_s"))

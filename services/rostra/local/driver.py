@@ -12,6 +12,10 @@ from typing import Final
 
 from prometheus_client import Gauge
 
+from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.topics import SEPARATOR
+from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
+from rostra.common.views.reader import Reader, Writer
 from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.outcome import Outcome
@@ -23,10 +27,6 @@ from rostra.local.rules import is_script
 from rostra.local.runs import CheckRuns
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
-from rostra.model.catalog import Check, HealthStatus, Service
-from rostra.model.topics import SEPARATOR
-from rostra.telemetry.dns_names import as_text, warn_about_dns_names
-from rostra.views.reader import Reader, Writer
 
 log = logging.getLogger("rostra.local")
 

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.model.events import Event
+from rostra.common.model.events import Event
 
 REMEMBERED: Final = 256
 """As many as in Consul."""

@@ -11,14 +11,14 @@ from typing import Final, NamedTuple, Protocol
 
 from prometheus_client import Counter
 
+from rostra.common.filters.events import matches
+from rostra.common.model.events import PREFIX, Event, decode_event
+from rostra.common.patterns import PatternError
+from rostra.common.role_clients.gossip import UserEvent
+from rostra.common.rpc.time_slices import TimeSlice
 from rostra.errors import RostraError
-from rostra.filters.events import matches
-from rostra.filters.patterns import PatternError
 from rostra.local.core import LocalState
 from rostra.local.event_buffer import EventBuffer
-from rostra.model.events import PREFIX, Event, decode_event
-from rostra.role_clients.gossip import UserEvent
-from rostra.rpc.time_slices import TimeSlice
 
 log = logging.getLogger("rostra.local")
 

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from rostra.access.caller import Caller
-from rostra.access.levels import Level, Resource
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import Check, Service
+from rostra.common.model.events import Event
+from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.local.core import LocalState
-from rostra.model.catalog import Check, Service
-from rostra.model.events import Event
-from rostra.model.topics import node_check_key, node_service_key
 
 
 class Guard:

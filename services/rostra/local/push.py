@@ -13,17 +13,18 @@ from typing import Final
 
 from prometheus_client import Counter, Gauge
 
+from rostra.common.model.catalog import Registration
+from rostra.common.model.changes import CommandGroup
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import NODE_ENTRY_KEY, NODES, Topic, TopicKind
+from rostra.common.rpc.caller import acting_for
+from rostra.common.views.reader import Reader, Reading, Writer
 from rostra.errors import BadRequest, Busy, PermissionDenied, RostraError, Timeout, Unavailable
 from rostra.local.anti_entropy import AntiEntropy, Step
 from rostra.local.callers import Callers
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.spellings import catalog_key
-from rostra.model.catalog import CommandGroup, Registration
-from rostra.model.consistency import Consistency
-from rostra.model.topics import NODE_ENTRY_KEY, NODES, Topic, TopicKind
-from rostra.rpc.caller import acting_for
-from rostra.views.reader import Reader, Reading, Writer
 
 log = logging.getLogger("rostra.local")
 

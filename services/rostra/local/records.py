@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.catalog import Check, HealthStatus, Service
 
 MANY: Final = 1 << 30
 """More consecutive results than any threshold requires."""

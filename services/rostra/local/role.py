@@ -11,6 +11,9 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import Node, Service
+from rostra.common.views.callers import Callers
+from rostra.common.views.reader import Reader, Writer
 from rostra.errors import BadRequest, RostraError
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.definitions import definitions_from
@@ -21,9 +24,6 @@ from rostra.local.servicer import Agent, AgentServicer, SettableTokens
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
-from rostra.model.catalog import Node, Service
-from rostra.views.callers import Callers
-from rostra.views.reader import Reader, Writer
 
 
 class LocalSettings(Struct, frozen=True):

@@ -8,10 +8,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress
+from rostra.common.model.check_kinds import CHECK_KINDS, CheckKind
+from rostra.common.model.rules import has_foreign_id
 from rostra.errors import BadRequest
-from rostra.model.catalog import SERF_HEALTH, Check, CheckDefinition, Service, ServiceAddress
-from rostra.model.check_kinds import CHECK_KINDS, CheckKind
-from rostra.model.rules import has_foreign_id
 
 INTERVAL_MIN_S: Final = 1.0
 """Shorter intervals are raised to this, as in Consul."""

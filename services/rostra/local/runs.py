@@ -12,16 +12,16 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Counter, Gauge
 
+from rostra.common.model.catalog import Check, CheckDefinition, Service
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.rpc.caller import acting_for
+from rostra.common.views.reader import Reader, Reading
 from rostra.errors import RostraError
 from rostra.local.checks.alias import alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
-from rostra.model.catalog import Check, CheckDefinition, Service
-from rostra.model.consistency import Consistency
-from rostra.model.topics import Topic, TopicKind
-from rostra.rpc.caller import acting_for
-from rostra.views.reader import Reader, Reading
 
 log = logging.getLogger("rostra.local")
 

@@ -9,23 +9,23 @@ from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
-from rostra.access.levels import Level, Resource
+from rostra.common.access.levels import Level, Resource
+from rostra.common.filters import CHECK, SERVICE, compile_filter
+from rostra.common.model.catalog import Check, CheckDefinition, Service
+from rostra.common.model.identity import Identity
+from rostra.common.model.proto import check_to_proto, definition_from_proto, service_from_proto, service_to_proto, status_from_proto
+from rostra.common.model.secret import SECRET, is_secret
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.pages import first_page
+from rostra.common.telemetry.logs import LEVELS, tapped
+from rostra.common.views.callers import Callers, present_caller
 from rostra.errors import BadRequest, NotFound, PermissionDenied
-from rostra.filters import CHECK, SERVICE, compile_filter
 from rostra.local.core import LocalState, maintenance_check_id
 from rostra.local.credentials import OwnTokens
 from rostra.local.driver import LocalDriver
 from rostra.local.guard import OPEN, Guard
 from rostra.local.rules import SCRIPTS_OFF, is_script, name_checks, refuse_reserved_ids
-from rostra.model.catalog import Check, CheckDefinition, Service
-from rostra.model.identity import Identity
-from rostra.model.proto import check_to_proto, definition_from_proto, service_from_proto, service_to_proto, status_from_proto
-from rostra.model.secret import SECRET, is_secret
-from rostra.rpc.caller import TOKEN
-from rostra.rpc.pages import first_page
-from rostra.telemetry.logs import LEVELS, tapped
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, common_pb2
-from rostra.views.callers import Callers, present_caller
 
 MAX_WAIT_S: Final = 3600.0
 

@@ -5,9 +5,9 @@ registrations there are. A record is a Protobuf message of the public contract, 
 Its key is a hash, because LMDB limits keys to 511 bytes and an ID may be longer. The record ``version`` has the version of the format. An
 acknowledged change is durable.
 
-Disk errors are handled as in ``rostra.consensus.lmdb_store``. If the disk is full, the change is refused, and the next one is tried. After
-any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages without a further error
-(fsyncgate, 2018).
+Disk errors are handled as in ``rostra.consensus.storage.lmdb_store``. If the disk is full, the change is refused, and the next one is
+tried. After any other failed write or fsync, every change is refused until a restart, because the kernel may have dropped pages without a
+further error (fsyncgate, 2018).
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from typing import Final
 import lmdb
 from google.protobuf.message import DecodeError
 
-from rostra.durable import make_folder, sync_folder
+from rostra.common.durable import make_folder, sync_folder
+from rostra.common.model.catalog import Check, Service
+from rostra.common.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto
+from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
 from rostra.errors import RostraError
 from rostra.local.records import Registered
-from rostra.model.catalog import Check, Service
-from rostra.model.proto import check_from_proto, check_to_proto, service_from_proto, service_to_proto
-from rostra.model.topics import SEPARATOR, node_check_key, node_service_key
 from rostra.v1 import catalog_pb2, local_pb2
 
 VERSION: Final = b"1"

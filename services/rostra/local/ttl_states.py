@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.model.catalog import HealthStatus
+from rostra.common.model.catalog import HealthStatus
 
 log = logging.getLogger("rostra.local")
 

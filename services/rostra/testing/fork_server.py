@@ -22,9 +22,9 @@ from importlib import import_module
 from typing import Any, Final, NoReturn
 
 MODULES: Final = (
-    "agent.answering", "agent.catalog", "agent.composition", "agent.control", "agent.dns", "agent.gateway", "agent.main", "agent.pools",
-    "agent.public_door", "catalog.role", "cli.entry", "cli.main", "consensus.role", "dns.role", "gateway.role", "gossip.role",
-    "local.checks.kinds", "local.role", "xds.servicer",
+    "agent.compose.answering", "agent.compose.catalog", "agent.compose.composition", "agent.compose.dns", "agent.compose.gateway",
+    "agent.compose.pools", "agent.control", "agent.doors.public_door", "agent.main", "catalog.role", "cli.entry", "cli.main",
+    "consensus.raft.role", "dns.role", "gateway.role", "gossip.role", "local.checks.kinds", "local.role", "xds.servicer",
 )  # fmt: skip
 """Those that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17
@@ -58,7 +58,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
         import_module(f"rostra.{module}")
     for codec in ("ascii", "idna"):
         "a".encode(codec)
-    import_module("rostra.config").load(["-dev"], {})
+    import_module("rostra.common.config").load(["-dev"], {})
     more()
     gc.collect()
     gc.freeze()  # what a collection does not touch stays shared
@@ -66,7 +66,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
 
 def _prepare_metrics() -> None:
     """Creates the metrics of all gRPC methods, which takes each agent 5 ms otherwise. Only for agents with all roles."""
-    from rostra.rpc.handlers import Handlers
+    from rostra.common.rpc.handlers import Handlers
 
     for name in tuple(sys.modules):
         if name.startswith("rostra.v1.") and name.endswith("_pb2_grpc"):

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 import zlib
 
-from rostra.consensus.configuration import Configuration
-from rostra.consensus.model import Member, PeerId, Suffrage
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.model import Member, PeerId, Suffrage
 from rostra.v1 import raft_pb2
 
 from .calls import HELLO, changed, filled, octets, requests, service_methods

@@ -1,4 +1,5 @@
-"""The same policies and questions for a real Consul and for ``rostra.access``. Consul answers them at ``/v1/internal/acl/authorize``."""
+"""The same policies and questions for a real Consul and for ``rostra.common.access``. Consul answers them at
+``/v1/internal/acl/authorize``."""
 
 from __future__ import annotations
 
@@ -15,9 +16,9 @@ from typing import Any
 
 import pytest
 
-from rostra.access import Level, Permissions, Policy, Resource, read_rules
-from rostra.access.identities import node_identity, service_identity
-from rostra.access.levels import NAMED
+from rostra.common.access import Level, Permissions, Policy, Resource, read_rules
+from rostra.common.access.identities import node_identity, service_identity
+from rostra.common.access.levels import NAMED
 from rostra.errors import BadRequest
 
 from ...process.harness.ports import free_port

@@ -1,7 +1,7 @@
 """The same writes with the same tokens for a real Consul and for ``check_command``.
 
-Where a write needs more than in Consul, the reason is in ``rostra.catalog.command_rights``: tests/unit/catalog/test_command_rights.py has
-these cases.
+Where a write needs more than in Consul, the reason is in ``rostra.catalog.serving.command_rights``:
+tests/unit/catalog/serving/test_command_rights.py has these cases.
 """
 
 from __future__ import annotations
@@ -11,11 +11,12 @@ from typing import Any
 
 import pytest
 
-from rostra.access import Caller, Permissions, Policy, read_rules
-from rostra.catalog.command_rights import check_command
+from rostra.catalog.serving.command_rights import check_command
+from rostra.common.access import Caller, Permissions, Policy, read_rules
+from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
+from rostra.common.model.changes import Command
+from rostra.common.model.keys import CatalogVerb, NodeOperation, ServiceOperation, Transaction
 from rostra.errors import PermissionDenied
-from rostra.model.catalog import Check, Command, Deregistration, Node, Registration, Service
-from rostra.model.keys import CatalogVerb, NodeOperation, ServiceOperation, Transaction
 from tests.unit.catalog.helpers import Book, op
 
 from .test_authorize import Consul, consul  # noqa: F401 (a fixture)

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from rostra.cli.main import COMMANDS
-from rostra.tls.authority import make_authority
-from rostra.tls.material import utc_now
+from rostra.common.tls.authority import make_authority
+from rostra.common.tls.material import utc_now
 
 from .conftest import Run, running_consul
 

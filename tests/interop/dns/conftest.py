@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 
-from rostra.dns.settings import Compatibility
+from rostra.dns.core.settings import Compatibility
 
 from ...process.harness.ports import free_port
 from .catalog import CATALOG, QUERIES

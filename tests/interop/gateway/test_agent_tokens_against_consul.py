@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.tokens import FILE, AgentTokens
-from rostra.config import load
-from rostra.config.settings import Acl
+from rostra.common.config import load
+from rostra.common.config.settings import Acl
 from tests.unit.gateway.guarded import guarded_gateway
 
 from ...process.harness.ports import free_port

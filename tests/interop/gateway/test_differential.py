@@ -15,7 +15,7 @@ from urllib.parse import urlencode
 import pytest
 
 from rostra.agent.host import host_facts
-from rostra.telemetry.runtime import RUNTIME
+from rostra.common.telemetry.runtime import RUNTIME
 
 if TYPE_CHECKING:
     from .conftest import Gateway, Response, Server

@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from tests.unit.catalog.logins.credentials import CURVE, ED25519, RSA, STRANGER, pem, signed
+from tests.unit.catalog.acl.logins.credentials import CURVE, ED25519, RSA, STRANGER, pem, signed
 from tests.unit.gateway.guarded import guarded_gateway
 
 from .conftest import Server
@@ -117,7 +117,7 @@ def granted(token: dict[str, Any]) -> dict[str, Any]:
 
 
 async def test_the_same_credentials_get_the_same(guarded_consul: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("rostra.gateway.acl_logins.MAX_FAILURES", 1000)
+    monkeypatch.setattr("rostra.gateway.api.acl.logins.MAX_FAILURES", 1000)
     async with guarded_gateway(tmp_path) as world:
         host, _, port = world.role.addresses[0].rpartition(":")
         ours = await asyncio.to_thread(log_in, Server(host, int(port)))

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from rostra.catalog.logins import key_sets
-from tests.unit.catalog.logins.credentials import CURVE, STRANGER, pem, signed
-from tests.unit.catalog.logins.provider import KEY_SET, key_set, provider, redirect
+from rostra.catalog.acl.logins import key_sets
+from tests.unit.catalog.acl.logins.credentials import CURVE, STRANGER, pem, signed
+from tests.unit.catalog.acl.logins.provider import KEY_SET, key_set, provider, redirect
 from tests.unit.gateway.guarded import guarded_gateway
 
 from .conftest import Server
@@ -101,7 +101,7 @@ def consul_manager(guarded_consul: Server) -> Manager:
 
 @pytest.fixture
 async def both(consul_manager: Manager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Both]:
-    monkeypatch.setattr("rostra.gateway.acl_logins.MAX_FAILURES", 1000)
+    monkeypatch.setattr("rostra.gateway.api.acl.logins.MAX_FAILURES", 1000)
     async with guarded_gateway(tmp_path) as world:
         host, _, port = world.role.addresses[0].rpartition(":")
         yield Both(await asyncio.to_thread(Manager, Server(host, int(port))), consul_manager)

@@ -9,7 +9,7 @@ from urllib.parse import urlencode
 
 import pytest
 
-from rostra.filters.selectors import CHECK, SERVICE, FieldKind, Schema, schemas_of
+from rostra.common.filters.selectors import CHECK, SERVICE, FieldKind, Schema, schemas_of
 
 from .conftest import Gateway, Server
 from .operators import comparisons

@@ -17,10 +17,10 @@ from typing import Any, Final
 
 import httpx
 
-from rostra.gossip.keyring import encode_key
+from rostra.common.model.members import MemberStatus
 from rostra.gossip.pool import Pool, PoolConfig
-from rostra.gossip.timing import LAN, Timing
-from rostra.model.members import MemberStatus
+from rostra.gossip.swim.timing import LAN, Timing
+from rostra.gossip.wire.keyring import encode_key
 
 from ...process.harness.pressure import stretched
 

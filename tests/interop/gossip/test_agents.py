@@ -13,7 +13,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from rostra.gossip.keyring import encode_key
+from rostra.gossip.wire.keyring import encode_key
 
 from ...process.harness.http import PLAIN
 from ...process.harness.program import prepared_rostra

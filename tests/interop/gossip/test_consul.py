@@ -11,7 +11,7 @@ import httpx
 import msgpack
 import pytest
 
-from rostra.model.members import MemberStatus
+from rostra.common.model.members import MemberStatus
 
 from ...process.harness.http import PLAIN
 from .peers import Cluster, running_cluster, sees, until

@@ -11,13 +11,13 @@ import pytest
 from msgspec import structs
 
 from rostra.agent.process import innermost
+from rostra.common.model.members import MemberStatus
 from rostra.errors import Conflict
-from rostra.gossip.key_queries import KeyOperation
-from rostra.gossip.keyring import encode_key
-from rostra.gossip.queries import QueryAcked, QueryAnswered, QueryRequest
-from rostra.gossip.timing import LAN
+from rostra.gossip.serf.key_queries import KeyOperation
+from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
+from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.filters import TagFilter
-from rostra.model.members import MemberStatus
+from rostra.gossip.wire.keyring import encode_key
 
 from .peers import Cluster, running_cluster, sees, until
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 import grpc
 import pytest
 
-from rostra.rpc.who_may_call import Listener, Only, offered
+from rostra.common.rpc.who_may_call import Listener, Only, offered
 from rostra.v1 import consensus_pb2, raft_pb2
 
 from ..consensus.servers import Server, Servers, started

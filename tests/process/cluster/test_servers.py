@@ -9,7 +9,7 @@ from datetime import datetime
 
 import pytest
 
-from rostra.config.durations import parse_duration
+from rostra.common.durations import parse_duration
 
 from ..harness.waiting import eventually
 from . import hasty

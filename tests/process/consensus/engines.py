@@ -9,10 +9,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from rostra.errors import RostraError
-from rostra.model.consensus import Leadership
-from rostra.model.identity import Identity
-from rostra.role_clients.consensus import (
+from rostra.common.model.consensus import Leadership
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.consensus import (
     AttachStream,
     CommittedEntry,
     ConsensusClient,
@@ -22,7 +21,8 @@ from rostra.role_clients.consensus import (
     SnapshotData,
     SnapshotStart,
 )
-from rostra.rpc.channels import connect
+from rostra.common.rpc.channels import connect
+from rostra.errors import RostraError
 from rostra.version import COMMAND_LEVEL
 
 from ..harness.ports import free_port

@@ -52,7 +52,7 @@ def build(folder: Path) -> Program:
     _add(commands, "FIELD_LEVELS: Final[Mapping[str, int]] = {", f'"rostra.v1.Node.colour": {LEVEL}, ')
     note = f'CommandType("note", str, {LEVEL}, str, lambda name: Registration(Node(name, "127.0.0.1")), str),\n'
     _add(commands, "COMMANDS: Final[Sequence[CommandType[Any]]] = (\n", f"    {note}")
-    _add(commands, "from rostra.model.catalog import NO_DEFINITION, ", "Node, ")
+    _add(commands, "from rostra.common.model.catalog import NO_DEFINITION, ", "Node, ")
     return Program([sys.executable, "-c", START], {"PYTHONPATH": os.pathsep.join(map(str, roots))})
 
 

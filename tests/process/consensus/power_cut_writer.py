@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 from random import Random
 
-from rostra.consensus.disk_store import DiskStore
-from rostra.consensus.model import Entry, HardState, SnapshotMeta, Write
+from rostra.consensus.core.model import Entry, HardState, SnapshotMeta, Write
+from rostra.consensus.storage.disk_store import DiskStore
 
 JOURNAL_BYTES = 32_000
 """Room for a few writes, so that a journal is often full."""

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from rostra.role_clients.consensus import CommittedEntry, ConsensusClient, Entries, SnapshotStart
-from rostra.rpc.channels import connect
+from rostra.common.role_clients.consensus import CommittedEntry, ConsensusClient, Entries, SnapshotStart
+from rostra.common.rpc.channels import connect
 from rostra.version import COMMAND_LEVEL
 
 from ..harness.http import Api

@@ -11,9 +11,9 @@ from collections.abc import AsyncIterator
 import pytest
 import pytest_asyncio
 
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.consensus import SnapshotStart
 from rostra.errors import Conflict, NotLeader, RostraError, Unavailable, UnknownOutcome, Unsupported
-from rostra.model.consistency import Consistency
-from rostra.role_clients.consensus import SnapshotStart
 from rostra.version import COMMAND_LEVEL
 
 from .engines import Cluster, Server, follow, running

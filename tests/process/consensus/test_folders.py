@@ -13,8 +13,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from rostra.role_clients.consensus import ConsensusClient, RaftMember
-from rostra.rpc.channels import connect
+from rostra.common.role_clients.consensus import ConsensusClient, RaftMember
+from rostra.common.rpc.channels import connect
 
 from ..harness.waiting import eventually
 from .servers import Server, Servers, started

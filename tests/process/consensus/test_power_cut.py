@@ -11,10 +11,10 @@ from random import Random
 import msgspec
 import pytest
 
-from rostra.consensus.check import StoreCheck
-from rostra.consensus.disk_store import DiskStore
-from rostra.consensus.model import Write
-from rostra.consensus.storage import MemoryStore
+from rostra.consensus.core.model import Write
+from rostra.consensus.storage.check import StoreCheck
+from rostra.consensus.storage.disk_store import DiskStore
+from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import RostraError
 
 from . import power_cut_writer

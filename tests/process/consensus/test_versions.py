@@ -10,10 +10,10 @@ from pathlib import Path
 import grpc
 import pytest
 
-from rostra.catalog.backup import BackupReader
+from rostra.catalog.backup.backup import BackupReader
+from rostra.common.role_clients.consensus import ConsensusClient, Proposal, ProposalResult
+from rostra.common.rpc.channels import connect
 from rostra.errors import RostraError, Unsupported
-from rostra.role_clients.consensus import ConsensusClient, Proposal, ProposalResult
-from rostra.rpc.channels import connect
 from rostra.v1 import catalog_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 

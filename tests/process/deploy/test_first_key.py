@@ -8,9 +8,9 @@ from pathlib import Path
 import grpc
 import pytest
 
+from rostra.common.model.commands import command_to_proto, level_of
+from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.errors import Unsupported
-from rostra.model.commands import command_to_proto, level_of
-from rostra.model.keys import KeyOperation, KeyVerb
 from rostra.v1 import catalog_pb2
 from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub

@@ -12,13 +12,13 @@ from pathlib import Path
 import grpc
 import pytest
 
+from rostra.common.rpc.channels import connect_outside
 from rostra.consensus.etcd import methods
 from rostra.consensus.etcd.failures import Compacted, Forbidden, OutOfSpace, Refused
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.members import MOVE_ON_S, Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd.wire_pb2 import PutRequest, RangeRequest, WatchCreateRequest
-from rostra.rpc.channels import connect_outside
 
 from ..harness.etcd import NETWORK, Etcd, Files, started
 from ..harness.pressure import stretched

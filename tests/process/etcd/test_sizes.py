@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.role_clients.consensus import MAX_CHUNK_BYTES, SnapshotStart
 from rostra.consensus.etcd.log import PAGE
-from rostra.consensus.limits import Limits
-from rostra.role_clients.consensus import MAX_CHUNK_BYTES, SnapshotStart
+from rostra.consensus.service.limits import Limits
 
 from ..consensus.engines import Server, follow, running
 

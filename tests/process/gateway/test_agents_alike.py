@@ -195,7 +195,7 @@ REFUSED = [
 
 ELSEWHERE = {
     "/": "a page of our own",
-    "/dns-query": "not of Consul; tests/unit/gateway/test_dns_over_https.py",
+    "/dns-query": "not of Consul; tests/unit/gateway/api/agent/test_dns_over_https.py",
     "/v1/openapi.json": "not of Consul; test_schemathesis.py",
     "/v1/openapi.html": "likewise",
     "/v1/snapshot": "another format on purpose; tests/process/test_snapshot.py",
@@ -212,7 +212,7 @@ ELSEWHERE = {
         ("/v1/query", "/v1/query/{query}", "/v1/query/{query}/execute", "/v1/query/{query}/explain"),
         "tests/interop/gateway/test_queries_against_consul.py",
     ),
-    "/v1/agent/version": "not in 1.8.7; tests/unit/gateway/test_agent.py",
+    "/v1/agent/version": "not in 1.8.7; tests/unit/gateway/api/agent/test_agent.py",
     "/v1/operator/autopilot/state": "not in 1.8.7; tests/process/cluster/test_membership.py",
     "/v1/operator/raft/transfer-leader": "not in 1.8.7; tests/process/consensus/test_operator.py",
 }

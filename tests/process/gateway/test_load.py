@@ -12,8 +12,8 @@ from pathlib import Path
 import grpc
 import pytest
 
-from rostra.model.identity import Identity
-from rostra.rpc.hello import make_hello
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.hello import make_hello
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, keys_pb2, keys_pb2_grpc
 
 from ..cluster.fleet import AGENTS, Fleet, Node

@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from rostra.consensus import events, messages
-from rostra.consensus.configuration import Configuration
-from rostra.consensus.model import ChangeAction, EntryKind, Member, PeerId, ReadMode, Suffrage
-from rostra.consensus.ready import Options
+from rostra.consensus.core import events, messages
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.model import ChangeAction, EntryKind, Member, PeerId, ReadMode, Suffrage
+from rostra.consensus.core.ready import Options
 from rostra.errors import RostraError
 
 HERE = Path(__file__).resolve().parent

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from msgspec import structs
 
 from rostra.gossip.core import Core
-from rostra.gossip.membership import Node
-from rostra.gossip.probe import Prober, Send
-from rostra.gossip.timing import LAN
+from rostra.gossip.swim.membership import Node
+from rostra.gossip.swim.probe import Prober, Send
+from rostra.gossip.swim.timing import LAN
 
 from .simulator import Simulation
 

@@ -15,19 +15,19 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from rostra.gossip.address import Address
+from rostra.common.model.members import MemberChange, MemberChangeKind, MemberStatus
 from rostra.gossip.core import Core, CoreConfig
-from rostra.gossip.departure import LeaveProgress, LeaveStep
 from rostra.gossip.effects import CoreEvent, OpenStream
-from rostra.gossip.keyring import Keyring
-from rostra.gossip.membership import Node, NodeSuspected
-from rostra.gossip.timing import LAN, Timing
+from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
+from rostra.gossip.swim.membership import Node, NodeSuspected
+from rostra.gossip.swim.timing import LAN, Timing
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason
+from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Alive, encode_message
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.gossip.wire.streams import StreamDecoder
-from rostra.model.members import MemberChange, MemberChangeKind, MemberStatus
 
 from .sharing import acquaint
 

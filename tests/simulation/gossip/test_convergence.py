@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec import structs
 
-from rostra.gossip.key_queries import KeyOperation
-from rostra.gossip.queries import QueryAcked, QueryAnswered, QueryRequest
-from rostra.gossip.suspicion import minimum_timeout_s
-from rostra.gossip.timing import LAN
+from rostra.common.model.members import MemberChangeKind, MemberStatus
+from rostra.gossip.serf.key_queries import KeyOperation
+from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
+from rostra.gossip.swim.suspicion import minimum_timeout_s
+from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.serf_messages import JoinIntent, KeyRequest, KeyResponse, LeaveIntent, decode_query_payload, encode_serf
-from rostra.model.members import MemberChangeKind, MemberStatus
 
 from .simulator import Simulation, user_events
 

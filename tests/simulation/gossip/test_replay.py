@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from rostra.gossip.address import Address
+from rostra.common.model.members import MemberStatus
 from rostra.gossip.effects import ExchangeDone
-from rostra.gossip.key_queries import KeyOperation
-from rostra.gossip.queries import QueryRequest
+from rostra.gossip.serf.key_queries import KeyOperation
+from rostra.gossip.serf.queries import QueryRequest
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import Reason
 from rostra.gossip.wire.serf_messages import KeyRequest, encode_serf
-from rostra.model.members import MemberStatus
 
 from .simulator import Process, Simulation, user_events
 

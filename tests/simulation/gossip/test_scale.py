@@ -6,11 +6,11 @@ import random
 
 import pytest
 
-from rostra.gossip.broadcasts import retransmit_limit
-from rostra.gossip.membership import NodeSuspected
-from rostra.gossip.suspicion import minimum_timeout_s
-from rostra.gossip.timing import LAN
-from rostra.model.members import MemberStatus
+from rostra.common.model.members import MemberStatus
+from rostra.gossip.swim.broadcasts import retransmit_limit
+from rostra.gossip.swim.membership import NodeSuspected
+from rostra.gossip.swim.suspicion import minimum_timeout_s
+from rostra.gossip.swim.timing import LAN
 
 from .lifeguard import LIFEGUARD, SWIM, Anomaly, run
 from .sharing import Overlay

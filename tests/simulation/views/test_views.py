@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.views import history, publisher
+from rostra.common.model import history
+from rostra.common.views import publisher
 
 from .world import TOPICS, World
 

@@ -16,26 +16,27 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from rostra.catalog.publications import Publications
-from rostra.catalog.snapshot import Loader, Saver
-from rostra.catalog.state import CatalogState
-from rostra.catalog.topic_types import topic_entries
-from rostra.catalog.watched_keys import WatchedKeys
+from rostra.catalog.core.snapshot import Loader, Saver
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.driver.publications import Publications
+from rostra.catalog.driver.watched_keys import WatchedKeys
+from rostra.catalog.store.topic_types import topic_entries
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.history import Place, Relation
+from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
+from rostra.common.model.proto_topics import entry_from_proto
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, key_topic, keys_topic
+from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
+from rostra.common.views import publisher
+from rostra.common.views.barriers import Barrier, Barriers
+from rostra.common.views.session import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
+from rostra.common.views.subscriptions import Pins, Subscriptions, TopicSubscription
+from rostra.common.views.view import View
 from rostra.errors import Busy, NoLeader, Resync
-from rostra.model.catalog import Check, Command, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.model.consistency import Consistency
-from rostra.model.keys import KeyOperation, KeyVerb, Transaction
-from rostra.model.proto_topics import entry_from_proto
-from rostra.model.sessions import CreateSession, DestroySession, Session
-from rostra.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, key_topic, keys_topic
 from rostra.v1 import catalog_stream_pb2
-from rostra.views import publisher
-from rostra.views.barriers import Barrier, Barriers
-from rostra.views.history import Place, Relation
-from rostra.views.messages import BarrierAnswer, BarrierRequest, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
-from rostra.views.session import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
-from rostra.views.subscriptions import Pins, Subscriptions, TopicSubscription
-from rostra.views.view import View
 
 CLUSTER: Final = "6f1e8b9c-0000-4000-8000-000000000001"
 SERVICE_NAMES: Final = ("a", "b", "c", "d")
@@ -314,7 +315,7 @@ class Read:
 
 
 class Hub:
-    """A process that reads: as ``rostra.views.watch_driver`` puts the cores together, without its clock and its streams."""
+    """A process that reads: as ``rostra.common.views.watch_driver`` puts the cores together, without its clock and its streams."""
 
     def __init__(self, world: World) -> None:
         self.world = world

@@ -9,9 +9,9 @@ import pytest
 
 from rostra.agent.control import Control
 from rostra.agent.departure import hand_over, leave_raft
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
 from rostra.errors import NotReady, RostraError, Timeout
-from rostra.model.identity import Identity
-from rostra.role_clients.consensus import Configuration, ConsensusStatus, Leadership, RaftMember
 
 OWN = RaftMember("id-1", "store-1", "n1", "127.0.0.1:8300", True)
 OTHER = RaftMember("id-2", "store-2", "n2", "127.0.0.2:8300", True)

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from rostra.agent.tokens import FILE, AgentTokens
-from rostra.config.settings import Acl, AclTokens
+from rostra.common.config.settings import Acl, AclTokens
 from rostra.errors import BadRequest, NotFound, RostraError
 
 

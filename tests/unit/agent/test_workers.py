@@ -7,9 +7,9 @@ import random
 from pathlib import Path
 
 from rostra.agent.workers import DnsWorkers
-from rostra.config import load
-from rostra.config.effective import as_json
-from rostra.model.identity import Identity
+from rostra.common.config import load
+from rostra.common.config.effective import as_json
+from rostra.common.model.identity import Identity
 
 
 async def test_workers_act_for_the_token_of_dns_and_know_no_other(tmp_path: Path) -> None:

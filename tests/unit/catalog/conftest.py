@@ -11,25 +11,25 @@ from pathlib import Path
 import pytest
 from grpc import aio
 
-from rostra.catalog.access_control import AccessSettings
-from rostra.catalog.audit_file import AuditSettings
 from rostra.catalog.role import CatalogRole
-from rostra.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
-from rostra.role_clients import streams
-from rostra.role_clients.access import AccessClient
-from rostra.role_clients.catalog import CatalogClient
-from rostra.role_clients.catalog_stream import CatalogStreamClient
-from rostra.role_clients.consensus import ConsensusClient
-from rostra.role_clients.console import ConsoleClient
-from rostra.role_clients.gossip import GossipClient
-from rostra.role_clients.keys import KeyValueClient
-from rostra.role_clients.queries import QueryClient
-from rostra.role_clients.sessions import SessionClient
-from rostra.role_clients.snapshot import SnapshotClient
-from rostra.rpc.channels import connect
-from rostra.rpc.doors import Door
-from rostra.rpc.handlers import Handlers
-from rostra.rpc.inprocess import InProcessChannel
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.serving.audit_file import AuditSettings
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
+from rostra.common.role_clients import streams
+from rostra.common.role_clients.access import AccessClient
+from rostra.common.role_clients.catalog import CatalogClient
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient
+from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.role_clients.console import ConsoleClient
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.keys import KeyValueClient
+from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.snapshot import SnapshotClient
+from rostra.common.rpc.channels import connect
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.acl_pb2_grpc import add_AclServiceServicer_to_server
 from rostra.v1.acl_replication_pb2_grpc import add_AclReplicationServiceServicer_to_server
 from rostra.v1.catalog_pb2_grpc import add_CatalogServiceServicer_to_server

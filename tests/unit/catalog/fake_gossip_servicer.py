@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
+from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Unavailable
-from rostra.model.members import Member, MemberStatus
 from rostra.v1 import gossip_pb2 as pb
 
 from .partial import Partial

@@ -6,15 +6,16 @@ import itertools
 import os
 from pathlib import Path
 
-from rostra.access import read_rules
-from rostra.catalog.access_control import AccessSettings
-from rostra.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Link, Policy, Role, SetAccess, Token
-from rostra.model.catalog import Check, Command, CoordinateUpdate, Node, Registration, Service
-from rostra.model.coordinates import Coordinate
-from rostra.model.sessions import CreateSession, Session
-from rostra.role_clients.catalog_stream import NumberedWrite, prepare_write
-from rostra.rpc.caller import TOKEN as SECRET_OF_TASK
-from rostra.rpc.inprocess import InProcessChannel
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.common.access import read_rules
+from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Link, Policy, Role, SetAccess, Token
+from rostra.common.model.catalog import Check, CoordinateUpdate, Node, Registration, Service
+from rostra.common.model.changes import Command
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.sessions import CreateSession, Session
+from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
+from rostra.common.rpc.caller import TOKEN as SECRET_OF_TASK
+from rostra.common.rpc.inprocess import InProcessChannel
 
 from .conftest import World
 from .helpers import op, set_query

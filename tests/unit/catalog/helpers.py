@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from rostra.catalog.snapshot import Loader, Saver
-from rostra.catalog.state import ApplyResult, CatalogState
-from rostra.catalog.topic_types import topic_entries
+from rostra.catalog.core.snapshot import Loader, Saver
+from rostra.catalog.core.state import ApplyResult, CatalogState
+from rostra.catalog.store.topic_types import topic_entries
+from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command
+from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Operation, Transaction, TransactionResult
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.queries import NAME_PREFIX_MATCH, PreparedQuery, QueryTemplate, ServiceQuery, SetQuery
+from rostra.common.model.sessions import CreateSession, Session
+from rostra.common.model.topics import Topic, TopicKind, Value
 from rostra.errors import RostraError
-from rostra.model.catalog import SERF_HEALTH, Check, Command, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.model.keys import KeyOperation, KeyValue, KeyVerb, Operation, Transaction, TransactionResult
-from rostra.model.members import Member, MemberStatus
-from rostra.model.queries import NAME_PREFIX_MATCH, PreparedQuery, QueryTemplate, ServiceQuery, SetQuery
-from rostra.model.sessions import CreateSession, Session
-from rostra.model.topics import Topic, TopicKind, Value
 
 ID_1 = "11111111-1111-1111-1111-111111111111"
 ID_2 = "22222222-2222-2222-2222-222222222222"

@@ -17,9 +17,9 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service, Weights
+from rostra.common.model.commands import check_command
 from rostra.errors import RostraError
-from rostra.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service, Weights
-from rostra.model.commands import check_command
 from tests.process.harness.ports import free_port
 
 from .helpers import ID_1, ID_2, ID_3, Book

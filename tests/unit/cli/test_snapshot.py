@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.backup.archive import ArchiveWriter, Meta, RecordStats, Summary
+from rostra.common.backup.archive import ArchiveWriter, Meta, RecordStats, Summary
 
 from .conftest import FakeAgent, Rostra
 

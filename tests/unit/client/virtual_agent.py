@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from urllib.parse import parse_qsl
 
 from rostra.client.connection import Answer
-from rostra.config.durations import parse_duration
+from rostra.common.durations import parse_duration
 from tests.unit.consensus.etcd import virtual_time
 
 Result = TypeVar("Result")

@@ -6,14 +6,14 @@ from collections import deque
 from collections.abc import Iterable
 from random import Random
 
-from rostra.consensus import events
-from rostra.consensus.configuration import Configuration
-from rostra.consensus.core import Core, Role
-from rostra.consensus.messages import Message
-from rostra.consensus.model import Member, PeerId, ReadMode, ReadResult, Suffrage, Write
-from rostra.consensus.ready import Options
-from rostra.consensus.storage import MemoryStore
-from rostra.consensus.timing import Timing
+from rostra.consensus.core import events
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.messages import Message
+from rostra.consensus.core.model import Member, PeerId, ReadMode, ReadResult, Suffrage, Write
+from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.core.ready import Options
+from rostra.consensus.core.timing import Timing
+from rostra.consensus.storage.storage import MemoryStore
 
 TIMING = Timing(heartbeat_timeout_s=1.0, election_timeout_s=1.0, lease_timeout_s=1.0, heartbeat_interval_s=0.1)
 CLUSTER = "cluster"

@@ -9,8 +9,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
 
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.role import DnsRole
-from rostra.dns.settings import DnsSettings
 
 from .support import Catalog
 

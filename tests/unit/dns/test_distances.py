@@ -11,12 +11,12 @@ import dns.asyncquery
 import dns.message
 from msgspec.structs import replace
 
-from rostra.dns.choices import Choice, Choices
+from rostra.common.model.coordinates import Coordinate
+from rostra.dns.core.choices import Choice, Choices
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.distances import NodeDistances
 from rostra.dns.role import DnsRole
-from rostra.dns.settings import DnsSettings
 from rostra.errors import Unavailable
-from rostra.model.coordinates import Coordinate
 
 from .support import Asker, Catalog, lines, make_instance
 

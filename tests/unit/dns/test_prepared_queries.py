@@ -11,18 +11,18 @@ import dns.message
 import dns.rcode
 import pytest
 
-from rostra.dns.core import Core
+from rostra.common.model.catalog import Node, ServiceInstance, Weights
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.role_clients.catalog import Result
+from rostra.common.role_clients.queries import Asker, Found
+from rostra.common.rpc.caller import TOKEN
+from rostra.dns.core.core import Core
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import Transport
 from rostra.dns.query_runner import QueryRunner
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
-from rostra.dns.settings import DnsSettings
-from rostra.dns.wire import Transport
 from rostra.errors import BadRequest, NoPath, NotFound
-from rostra.model.catalog import Node, ServiceInstance, Weights
-from rostra.model.consistency import Consistency, Contact
-from rostra.role_clients.catalog import Result
-from rostra.role_clients.queries import Asker, Found
-from rostra.rpc.caller import TOKEN
 
 from .support import CRITICAL, Catalog, lines, make_instance
 

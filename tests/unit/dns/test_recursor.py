@@ -16,8 +16,8 @@ import dns.rcode
 import dns.rrset
 import pytest
 
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.recursion import make_recursion
-from rostra.dns.settings import DnsSettings
 from rostra.errors import ConfigError
 
 from .conftest import HOST, Running

@@ -8,12 +8,12 @@ import random
 import dns.message
 import pytest
 
-from rostra.dns.core import Core
+from rostra.common.rpc import time_slices
+from rostra.dns.core.core import Core
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import Transport
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
-from rostra.dns.settings import DnsSettings
-from rostra.dns.wire import Transport
-from rostra.rpc import time_slices
 
 from .support import Catalog, make_instance
 

@@ -10,12 +10,12 @@ import dns.rcode
 import pytest
 from grpc import aio
 
-from rostra.dns.settings import SoaSettings
+from rostra.common.role_clients.dns import DnsClient
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.dns.core.settings import SoaSettings
 from rostra.errors import BadRequest
-from rostra.role_clients.dns import DnsClient
-from rostra.rpc.doors import Door
-from rostra.rpc.handlers import Handlers
-from rostra.rpc.inprocess import InProcessChannel
 from rostra.v1 import dns_pb2_grpc
 
 from .conftest import Running

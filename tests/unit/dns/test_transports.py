@@ -23,14 +23,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
+from rostra.common.model.consistency import Contact
+from rostra.common.model.topics import TopicKind
+from rostra.common.views.view import View
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.driver import bind_both
 from rostra.dns.role import DnsRole
-from rostra.dns.settings import DnsSettings
 from rostra.dns.stream import MAX_WAITING
 from rostra.errors import RostraError
-from rostra.model.consistency import Contact
-from rostra.model.topics import TopicKind
-from rostra.views.view import View
 
 from .conftest import HOST, Running
 from .support import CRITICAL, PASSING, Catalog, lines, make_instance

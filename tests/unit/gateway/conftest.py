@@ -12,9 +12,9 @@ import pytest
 from prometheus_client import REGISTRY
 
 from rostra.errors import NoPath
+from rostra.gateway.api.base.upstreams import AclApi
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
-from rostra.gateway.upstreams import AclApi
 
 from .console_servicer import SmallConsole, SmallExplanations
 from .small_hub import (

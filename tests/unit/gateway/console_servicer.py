@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar
 
+from rostra.common.role_clients.console import ConsoleClient
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import NoPath, RostraError
-from rostra.role_clients.console import ConsoleClient
-from rostra.rpc.caller import TOKEN
-from rostra.rpc.handlers import Handlers
-from rostra.rpc.inprocess import InProcessChannel
 from rostra.v1 import console_pb2 as console
 from rostra.v1 import dns_pb2
 from rostra.v1.console_pb2_grpc import ConsoleServiceServicer, add_ConsoleServiceServicer_to_server

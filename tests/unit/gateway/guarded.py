@@ -8,11 +8,11 @@ from pathlib import Path
 
 from grpc import aio
 
-from rostra.catalog.access_control import AccessSettings
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.common.model.access import MANAGEMENT_POLICY
+from rostra.common.role_clients.access import AccessClient
+from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest
-from rostra.model.access import MANAGEMENT_POLICY
-from rostra.role_clients.access import AccessClient
-from rostra.rpc.inprocess import InProcessChannel
 from tests.unit.catalog.conftest import EVERYBODY_MANAGES, stop
 from tests.unit.catalog.conftest import World as Catalog
 

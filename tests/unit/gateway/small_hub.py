@@ -11,28 +11,29 @@ import msgspec
 from msgspec.structs import replace
 
 from rostra.agent.tokens import AgentTokens
-from rostra.catalog.results import CommandOutcome
-from rostra.catalog.state import CatalogState
-from rostra.catalog.topic_types import normalized, topic_entries
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.topic_types import normalized, topic_entries
+from rostra.common.filters.events import check_event
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.catalog import Check, CoordinateUpdate, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command
+from rostra.common.model.commands import check_command
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.events import Event
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
+from rostra.common.role_clients.agent import AgentDescription, LocalCheck
+from rostra.common.role_clients.consensus import Configuration, RaftMember
+from rostra.common.role_clients.dns import DnsAnswer
+from rostra.common.role_clients.gossip import GossipStatus, KeyAction, KeyChange, KeyList, PoolStatus
+from rostra.common.role_clients.snapshot import SavedSnapshot
+from rostra.common.views.barriers import Barrier
+from rostra.common.views.reader import Outcome, Reading
+from rostra.common.views.view import View
 from rostra.errors import BadRequest, Conflict, NoLeader, NoPath, NotFound, RostraError
-from rostra.filters.events import check_event
-from rostra.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
-from rostra.model.catalog import Check, Command, CoordinateUpdate, HealthStatus, Node, Registration, Service
-from rostra.model.commands import check_command
-from rostra.model.consistency import Consistency, Contact
-from rostra.model.coordinates import Coordinate
-from rostra.model.events import Event
-from rostra.model.identity import Identity
-from rostra.model.members import Member, MemberStatus
-from rostra.model.topics import NODES, SERVICES, Topic, TopicKind
-from rostra.role_clients.agent import AgentDescription, LocalCheck
-from rostra.role_clients.consensus import Configuration, RaftMember
-from rostra.role_clients.dns import DnsAnswer
-from rostra.role_clients.gossip import GossipStatus, KeyAction, KeyChange, KeyList, PoolStatus
-from rostra.role_clients.snapshot import SavedSnapshot
-from rostra.views.barriers import Barrier
-from rostra.views.reader import Outcome, Reading
-from rostra.views.view import View
 
 NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f11"
 

@@ -8,12 +8,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.catalog.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
+from rostra.catalog.serving.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.key_answers import FoundKey, FoundKeys, ListedKeys
+from rostra.common.model.keys import KeyValue, Transaction, TransactionResult
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.errors import NoLeader, NoPath, NotFound
-from rostra.model.consistency import Consistency
-from rostra.model.key_answers import FoundKey, FoundKeys, ListedKeys
-from rostra.model.keys import KeyValue, Transaction, TransactionResult
-from rostra.model.sessions import CreateSession, DestroySession, Session
 
 
 class SmallKeys:

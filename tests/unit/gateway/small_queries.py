@@ -8,12 +8,12 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.queries import PreparedQuery
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.role_clients.catalog import ReadOptions, Result
+from rostra.common.role_clients.queries import Asker, Found
 from rostra.errors import BadRequest, NoLeader, NoPath, NotFound, RostraError
-from rostra.model.consistency import Consistency
-from rostra.model.queries import PreparedQuery
-from rostra.model.topics import Topic, TopicKind
-from rostra.role_clients.catalog import ReadOptions, Result
-from rostra.role_clients.queries import Asker, Found
 
 T = TypeVar("T")
 

@@ -8,7 +8,7 @@ import re
 import msgspec
 import pytest
 
-from rostra.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.catalog import Check, HealthStatus, Service
 
 from .conftest import World
 

@@ -6,12 +6,12 @@ import random
 import struct
 from collections.abc import Callable, Sequence
 
-from rostra.gossip.address import Address
 from rostra.gossip.core import Core, CoreConfig
-from rostra.gossip.keyring import Keyring
-from rostra.gossip.timing import LAN
+from rostra.gossip.swim.timing import LAN
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import WireError
+from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.packets import compress_message
 from rostra.gossip.wire.streams import StreamDecoder
 

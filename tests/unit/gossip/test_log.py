@@ -6,9 +6,9 @@ import logging
 
 import pytest
 
-from rostra.gossip.departure import LeaveProgress, LeaveStep
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.gossip.log import PoolLog
-from rostra.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
 
 
 def change(kind: MemberChangeKind, name: str = "peer", role: str = "rostra") -> MemberChange:

@@ -15,26 +15,26 @@ import pytest
 import uvloop
 from msgspec import structs
 
+from rostra.common.model.members import MemberChangeKind, MemberStatus
 from rostra.errors import BadRequest, ConfigError, Conflict, NotFound, NotReady, Resync, Unavailable
 from rostra.gossip import driver
-from rostra.gossip.address import Address
-from rostra.gossip.admission import within
 from rostra.gossip.feed import Feed
 from rostra.gossip.joining import RetryJoin
-from rostra.gossip.key_queries import KeyOperation
-from rostra.gossip.keyring import Keyring
 from rostra.gossip.pool import Pool, PoolConfig
-from rostra.gossip.queries import QueryAnswered, QueryRequest
+from rostra.gossip.serf.key_queries import KeyOperation
+from rostra.gossip.serf.queries import QueryAnswered, QueryRequest
 from rostra.gossip.storage import PoolStorage
-from rostra.gossip.timing import LAN
-from rostra.gossip.versions import OURS
+from rostra.gossip.swim.admission import within
+from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire import msgpack
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
+from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Ack, Alive, Err, Ping, encode_message
 from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.streams import StreamDecoder
 from rostra.gossip.wire.tags import encode_tags
-from rostra.model.members import MemberChangeKind, MemberStatus
+from rostra.gossip.wire.versions import OURS
 
 from ...process.harness.ports import free_port
 

@@ -13,18 +13,18 @@ import pytest
 from grpc import aio
 from msgspec import structs
 
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import MemberChange, MemberStatus
+from rostra.common.role_clients.gossip import GossipClient, KeyAction, Members, Settled
+from rostra.common.rpc.channels import connect
+from rostra.common.rpc.doors import Door
+from rostra.common.rpc.handlers import Handlers
 from rostra.errors import BadRequest, ConfigError, NotFound
-from rostra.gossip.keyring import encode_key
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.storage import PoolStorage
-from rostra.gossip.timing import LAN
-from rostra.model.identity import Identity
-from rostra.model.members import MemberChange, MemberStatus
-from rostra.role_clients.gossip import GossipClient, KeyAction, Members, Settled
-from rostra.rpc.channels import connect
-from rostra.rpc.doors import Door
-from rostra.rpc.handlers import Handlers
+from rostra.gossip.swim.timing import LAN
+from rostra.gossip.wire.keyring import encode_key
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
 
 from ...process.harness.ports import free_port

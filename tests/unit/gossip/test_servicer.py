@@ -6,14 +6,14 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.role_clients.gossip import GossipClient, Members
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.gossip.feed import Feed
 from rostra.gossip.pool import PoolWatch
 from rostra.gossip.servicer import MEMBERS_IN_PART, GossipServicer
-from rostra.model.identity import Identity
-from rostra.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.role_clients.gossip import GossipClient, Members
-from rostra.rpc.handlers import Handlers
-from rostra.rpc.inprocess import InProcessChannel
 from rostra.v1 import gossip_pb2_grpc
 
 IDENTITY = Identity("n1", "", "dc1")

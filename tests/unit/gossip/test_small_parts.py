@@ -10,19 +10,19 @@ import pytest
 from msgspec import structs
 
 from rostra.errors import BadRequest, ConfigError
-from rostra.gossip.address import Address
-from rostra.gossip.admission import same_datacenter, servers_only
-from rostra.gossip.awareness import Awareness
-from rostra.gossip.broadcasts import BroadcastQueue
 from rostra.gossip.core import push_pull_scale
-from rostra.gossip.departure import Departure, LeaveStep
 from rostra.gossip.joining import resolve, split
-from rostra.gossip.keyring import Keyring, decode_key, encode_key
+from rostra.gossip.serf.departure import Departure, LeaveStep
 from rostra.gossip.storage import KnownPeers, PoolStorage
-from rostra.gossip.timing import DEV, LAN, LOCAL, WAN, Timing
-from rostra.gossip.versions import OURS, Versions, check_compatible
+from rostra.gossip.swim.admission import same_datacenter, servers_only
+from rostra.gossip.swim.awareness import Awareness
+from rostra.gossip.swim.broadcasts import BroadcastQueue
+from rostra.gossip.swim.timing import DEV, LAN, LOCAL, WAN, Timing
+from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import WireError
+from rostra.gossip.wire.keyring import Keyring, decode_key, encode_key
 from rostra.gossip.wire.tags import encode_tags
+from rostra.gossip.wire.versions import OURS, Versions, check_compatible
 
 HOME = Address(bytes((10, 0, 0, 1)), 1)
 

@@ -10,14 +10,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from rostra.common.model.catalog import Service
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
 from rostra.local.event_servicer import EventServicer
 from rostra.local.events import EventLog
 from rostra.local.servicer import AgentServicer
-from rostra.model.catalog import Service
-from rostra.model.identity import Identity
-from rostra.rpc.caller import acting_for
-from tests.unit.views.known_tokens import callers_of
+from tests.unit.common.views.known_tokens import callers_of
 
 from .test_driver import living, ttl
 

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
+from rostra.common.model.topics import Value
 from rostra.local.anti_entropy import Step
-from rostra.model.catalog import Check, Deregistration, Node, Registration, Service
-from rostra.model.topics import Value
 
 
 class SmallCatalog:

@@ -9,12 +9,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from rostra.consensus.limits import Limits
+from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Node, Registration, Service
+from rostra.common.model.commands import command_to_proto
+from rostra.common.model.topics import node_check_key, node_service_key
+from rostra.consensus.service.limits import Limits
 from rostra.local.anti_entropy import CHECKS_AT_ONCE, AntiEntropy, Step
 from rostra.local.core import LocalState
-from rostra.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Node, Registration, Service
-from rostra.model.commands import command_to_proto
-from rostra.model.topics import node_check_key, node_service_key
 
 from .small_catalog import SmallCatalog
 

@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator, Callable, Mapping
 
 import pytest
 
+from rostra.common.model.catalog import Node, Service
 from rostra.errors import BadRequest, Busy, NotFound, RostraError
 from rostra.local.changes import MAX_WAITING, Change, Changes
 from rostra.local.core import LocalState
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
-from rostra.model.catalog import Node, Service
 
 
 class Disk(LocalStore):

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.catalog import CheckDefinition, HealthStatus, ServiceAddress, Weights
 from rostra.errors import BadRequest
 from rostra.local.definitions import check_from_definition, definitions_from, service_from_definition
-from rostra.model.catalog import CheckDefinition, HealthStatus, ServiceAddress, Weights
 
 
 def test_a_service_has_what_its_definition_says() -> None:

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 from rostra.local import driver as driver_module
 from rostra.local.checks.outcome import critical
 from rostra.local.core import Definitions, LocalState
 from rostra.local.driver import LocalDriver
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
-from rostra.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 
 from .test_push import Cluster
 

@@ -10,13 +10,13 @@ from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 import msgpack
 import pytest
 
+from rostra.common.model.catalog import Node, Service
+from rostra.common.model.events import Event, encode_event
+from rostra.common.role_clients.gossip import UserEvent
 from rostra.errors import Unavailable
 from rostra.local.core import LocalState
 from rostra.local.event_buffer import REMEMBERED, EventBuffer
 from rostra.local.events import Arrived, EventLog
-from rostra.model.catalog import Node, Service
-from rostra.model.events import Event, encode_event
-from rostra.role_clients.gossip import UserEvent
 
 LIMIT_S = 10.0
 

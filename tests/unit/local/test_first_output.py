@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
 from rostra.local.core import Definitions
-from rostra.model.catalog import Check, CheckDefinition, HealthStatus
 
 from .test_anti_entropy import WEB, Pair, ttl
 

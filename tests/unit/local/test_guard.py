@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.events import Event, encode_event
+from rostra.common.rpc.caller import acting_for
 from rostra.errors import NotFound, PermissionDenied
-from rostra.model.events import Event, encode_event
-from rostra.rpc.caller import acting_for
 from rostra.v1 import agent_pb2, catalog_pb2, event_pb2
 
 from .guarded_node import RULES, Node, guarded_node

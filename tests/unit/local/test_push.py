@@ -11,14 +11,15 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.catalog import Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.topics import Topic, Value
+from rostra.common.views.reader import Reader, Writer
 from rostra.errors import BadRequest, NoLeader, RostraError, UnknownOutcome
 from rostra.local import push
 from rostra.local.core import LocalState
 from rostra.local.push import Push, full_sync_interval_s
-from rostra.model.catalog import Command, CommandGroup, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.model.consistency import Consistency, Contact
-from rostra.model.topics import Topic, Value
-from rostra.views.reader import Reader, Writer
 
 from .small_catalog import SmallCatalog
 

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.identity import Identity
 from rostra.errors import BadRequest
 from rostra.local.servicer import AgentServicer
-from rostra.model.identity import Identity
 from rostra.v1 import agent_pb2, catalog_pb2
 
 from .test_driver import living

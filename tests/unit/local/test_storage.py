@@ -11,12 +11,12 @@ from pathlib import Path
 import lmdb
 import pytest
 
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service, ServiceAddress, Weights
+from rostra.common.model.proto import service_from_proto
+from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.errors import RostraError
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
-from rostra.model.catalog import Check, CheckDefinition, HealthStatus, Service, ServiceAddress, Weights
-from rostra.model.proto import service_from_proto
-from rostra.model.topics import node_check_key, node_service_key
 from rostra.v1 import catalog_pb2
 
 WEB = Registered(

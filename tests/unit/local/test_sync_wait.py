@@ -10,10 +10,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from rostra.common.model.catalog import Node, Registration
+from rostra.common.model.changes import Command
 from rostra.errors import Conflict, NoLeader
 from rostra.local import push
 from rostra.local.push import SYNC_WAIT_MAX_S
-from rostra.model.catalog import Command, Node, Registration
 
 from .fake_clock import run
 from .test_push import Bench, Cluster, names

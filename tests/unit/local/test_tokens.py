@@ -11,6 +11,10 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.catalog import Check, CheckDefinition, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.local import push, refusals
 from rostra.local.core import Definitions, LocalState
@@ -18,9 +22,6 @@ from rostra.local.definitions import definitions_from
 from rostra.local.push import Push
 from rostra.local.refusals import Refusals
 from rostra.local.servicer import AgentServicer
-from rostra.model.catalog import Check, CheckDefinition, Command, CommandGroup, Deregistration, HealthStatus, Node, Registration, Service
-from rostra.model.identity import Identity
-from rostra.rpc.caller import TOKEN, acting_for
 from rostra.v1 import agent_pb2, catalog_pb2
 
 from .test_driver import living

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from rostra.common.model.catalog import HealthStatus
 from rostra.local.ttl_states import TtlStates
-from rostra.model.catalog import HealthStatus
 
 
 def test_a_state_is_found_again_with_the_time_that_is_left(tmp_path: Path) -> None:

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rostra.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
-from rostra.model.topics import Entry
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
+from rostra.common.model.topics import Entry
 from rostra.xds.endpoints import any_instance, assign
 from rostra.xds.resources import ENDPOINTS, cluster, listener, packed
 

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
+from rostra.common.model.topics import Entry
 from rostra.envoy.v3.discovery_pb2 import ClusterLoadAssignment
-from rostra.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
-from rostra.model.topics import Entry
 from rostra.xds.endpoints import DRAINING, HEALTHY, any_instance, assign, passing_instance
 
 PASSING, WARNING, CRITICAL = HealthStatus

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.dns.names import ServiceName
+from rostra.dns.core.names import ServiceName
 from rostra.xds.names import Names
 
 NAMES = Names("dc1", ("consul.", "corp.example"))

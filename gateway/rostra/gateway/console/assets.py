@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.gateway.compression import BEST, part
 from rostra.gateway.console.events import Event
 from rostra.gateway.console.modules import PAGES, joined
+from rostra.gateway.http.compression import BEST, part
 
 STATIC: Final = Path(__file__).parent / "static"
 HASH_CHARACTERS: Final = 16

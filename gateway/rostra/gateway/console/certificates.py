@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, endings_in, reports_certificates
 from rostra.gateway.console.messages import Fields
-from rostra.model.members import Member, MemberStatus
-from rostra.telemetry.certificate_tags import FOR_CONSENSUS, endings_in, reports_certificates
 
 MAX_ROWS: Final = 10
 """The certificates of a cluster are often made on one day, so all nodes may have one."""

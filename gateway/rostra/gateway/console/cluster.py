@@ -10,11 +10,11 @@ from collections import Counter
 from collections.abc import Container, Mapping, Sequence
 from typing import Final
 
-from rostra.config.durations import format_duration
+from rostra.common.durations import format_duration
+from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import server_address
 from rostra.gateway.console.messages import Fields
-from rostra.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
-from rostra.model.members import Member, MemberStatus
-from rostra.model.servers import server_address
 
 _IN_GOSSIP: Final[Mapping[str, str]] = {
     "failed": "gossip has lost it",
@@ -129,7 +129,7 @@ def _server(server: AutopilotServer, last_index: int, limits: AutopilotConfigura
 
 
 def _reason(server: AutopilotServer, behind: int, limits: AutopilotConfiguration) -> str:
-    """Why autopilot calls the server unhealthy. It has three criteria (``rostra.catalog.server_health``)."""
+    """Why autopilot calls the server unhealthy. It has three criteria (``rostra.catalog.cluster.server_health``)."""
     if server.serf_status in _IN_GOSSIP:
         return _IN_GOSSIP[server.serf_status]
     if server.last_contact_ms is None:

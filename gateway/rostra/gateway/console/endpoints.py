@@ -6,11 +6,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Final, TypeAlias
 
-from rostra.access.caller import unrestricted
-from rostra.access.levels import Resource
-from rostra.gateway.answer import VARY, Answer, Header, StreamedAnswer
-from rostra.gateway.catalog import render_encoded
-from rostra.gateway.compression import GZIP, accepts_gzip
+from rostra.common.access.caller import unrestricted
+from rostra.common.access.levels import Resource
+from rostra.common.role_clients.catalog import ReadOptions
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers
 from rostra.gateway.console.lists import AT_ONCE, Lists
@@ -19,10 +17,12 @@ from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.places import Places
 from rostra.gateway.console.situation import Situation
 from rostra.gateway.console.watch import Watches
-from rostra.gateway.encoding import encode_json
-from rostra.gateway.request import Parameters, Request
+from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer
+from rostra.gateway.http.compression import GZIP, accepts_gzip
+from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.http.render import render_encoded
+from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.settings import GatewaySettings
-from rostra.role_clients.catalog import ReadOptions
 
 EVENT_STREAM: Final = "text/event-stream"
 STREAM_HEADERS: Final[tuple[Header, ...]] = (

@@ -8,8 +8,8 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, Final
 
-from rostra.gateway.compression import compress_part
-from rostra.gateway.encoding import encode_json
+from rostra.gateway.http.compression import compress_part
+from rostra.gateway.http.encoding import encode_json
 
 _HEADER: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
 _LAST_PART: Final = b"\x03\x00"

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.access.levels import Level, Resource
-from rostra.gateway.answer import FILTERED, Header
-from rostra.gateway.request import Request
+from rostra.common.access.levels import Level, Resource
+from rostra.gateway.http.answer import FILTERED, Header
+from rostra.gateway.http.request import Request
 
 
 def hidden_from(request: Request, **names: str) -> list[str]:

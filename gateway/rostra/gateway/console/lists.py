@@ -15,16 +15,16 @@ from urllib.parse import quote
 
 from google.protobuf.message import Message
 
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.role_clients.console import ConsoleClient
 from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
-from rostra.gateway.answer import HttpError
+from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields, answer_fields
-from rostra.gateway.remote_datacenters import no_path, other_datacenter
-from rostra.gateway.request import Request
-from rostra.model.consistency import Consistency
-from rostra.role_clients.catalog import ReadOptions
-from rostra.role_clients.console import ConsoleClient
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.request import Request
 from rostra.v1 import console_pb2 as console
 from rostra.v1 import dns_pb2
 

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 from google.protobuf.descriptor import Descriptor, EnumDescriptor, FieldDescriptor
 from google.protobuf.message import Message
 
-from rostra.rpc.time_slices import begin_request, in_slices
+from rostra.common.rpc.time_slices import begin_request, in_slices
 
 Fields: TypeAlias = dict[str, Any]
 Converter: TypeAlias = Callable[[Any], Any]

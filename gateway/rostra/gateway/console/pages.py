@@ -14,14 +14,14 @@ import msgspec
 
 from rostra.errors import RostraError
 from rostra.gateway import metrics
-from rostra.gateway.answer import VARY, Answer, Header, StreamedAnswer, text_answer
-from rostra.gateway.browsers import WebPages
-from rostra.gateway.compression import GZIP, MIN_BYTES, accepts_gzip
 from rostra.gateway.console.assets import HASH_CHARACTERS, MEDIA_TYPES, SCRIPT, STYLE, Asset, Assets, Inline
 from rostra.gateway.console.events import Event, gzipped, plain
 from rostra.gateway.console.first import Question, first_question
 from rostra.gateway.console.modules import COMMON, MAIN
 from rostra.gateway.console.shell import HEAD, body
+from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer, text_answer
+from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.http.compression import GZIP, MIN_BYTES, accepts_gzip
 from rostra.gateway.settings import GatewaySettings
 from rostra.version import VERSION
 

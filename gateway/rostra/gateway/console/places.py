@@ -8,24 +8,24 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.access.levels import Level, Resource
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import Node
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.topics import NODES
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.common.views.reader import Reader
 from rostra.errors import NoPath
-from rostra.gateway.answer import Answer
-from rostra.gateway.catalog import render_encoded
+from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
+from rostra.gateway.api.base.upstreams import GossipApi
+from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.hidden import filter_headers, hidden_from
-from rostra.gateway.encoding import encode_json, join_list
-from rostra.gateway.node_coordinates import NodeCoordinates
-from rostra.gateway.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.request import Request
+from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.encoding import encode_json, join_list
+from rostra.gateway.http.render import render_encoded
+from rostra.gateway.http.request import Request
 from rostra.gateway.settings import GatewaySettings
-from rostra.gateway.upstreams import GossipApi
-from rostra.model.catalog import Node
-from rostra.model.consistency import Consistency
-from rostra.model.coordinates import Coordinate
-from rostra.model.members import MemberStatus
-from rostra.model.topics import NODES
-from rostra.rpc.time_slices import begin_request, in_slices
-from rostra.views.reader import Reader
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
 """Metadata that names the place of a node; the first that a node has counts."""

@@ -8,23 +8,23 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.access.levels import Level, Resource
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.autopilot import AutopilotState
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import is_server
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.views.reader import Reader
 from rostra.errors import NoPath, RostraError
-from rostra.gateway.autopilot import AutopilotApi
+from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path
+from rostra.gateway.api.base.upstreams import GossipApi
+from rostra.gateway.api.operator.autopilot import AutopilotApi
 from rostra.gateway.console.certificates import certificates, expired_servers
 from rostra.gateway.console.cluster import by_autopilot, by_gossip, in_short, member_counts
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
-from rostra.gateway.remote_datacenters import Datacenters, no_path
-from rostra.gateway.request import Request
+from rostra.gateway.http.request import Request
 from rostra.gateway.settings import GatewaySettings
-from rostra.gateway.upstreams import GossipApi
-from rostra.model.autopilot import AutopilotState
-from rostra.model.members import Member, MemberStatus
-from rostra.model.servers import is_server
-from rostra.role_clients.catalog import ReadOptions
-from rostra.views.reader import Reader
 
 ANSWER_S: Final = 2.0
 """How long the leader and gossip are waited for. Then what they know is shown as unknown."""

@@ -1,6 +1,7 @@
-"""The data of the web console, calculated from the state when it is asked for. ``console_servicer`` serves it.
+"""The data of the web console, calculated from the state when it is asked for.
 
-``standing``   the state of a check, a node or an instance, and since when; pure
+``servicer``   ConsoleService
+``change_lists``  lists of the latest changes; ``history`` has the states of a service over time; pure
 ``rows``       services, nodes and instances with their health; pure
 ``kept_rows``  the rows of all services and nodes, kept while they do not change
 ``sums``       when the checks of all services and nodes last changed, for a first list

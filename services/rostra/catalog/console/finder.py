@@ -9,7 +9,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from rostra.catalog.console.rows import NodeRow, ServiceRow
-from rostra.catalog.console.standing import State
+from rostra.catalog.store.standing import State
 from rostra.errors import BadRequest
 
 DEFAULT_HITS: Final = 10

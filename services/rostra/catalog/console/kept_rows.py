@@ -15,18 +15,18 @@ from typing import Final, Generic, TypeVar
 
 from msgspec import Struct
 
-from rostra.access.caller import Caller
-from rostra.access.levels import Level, Resource
 from rostra.catalog.console.rows import NodeRow, ServiceRow, ServiceTally, node_row
-from rostra.catalog.console.standing import Standing, standing_of
 from rostra.catalog.console.sums import AT_ONCE, Sums
-from rostra.catalog.state import CatalogState
-from rostra.catalog.store import Store, fold
-from rostra.catalog.visibility import CATALOG, sees_check, sees_node, visible_set
-from rostra.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Node, Service
-from rostra.model.members import Member
-from rostra.model.topics import Topic, TopicKind
-from rostra.rpc.time_slices import CHECK_EVERY, TimeSlice
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.standing import Standing, standing_of
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, visible_set
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Node, Service
+from rostra.common.model.members import Member
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.rpc.time_slices import CHECK_EVERY, TimeSlice
 
 _NODE: Final = itemgetter(0)
 KEEP_S: Final = 180.0

@@ -8,10 +8,10 @@ from collections.abc import Callable
 from msgspec import Struct
 
 from rostra.catalog.console.window import row_limit
-from rostra.catalog.store import Store, fold
-from rostra.config.durations import parse_duration
-from rostra.model.keys import KeyValue
-from rostra.model.sessions import Session, SessionBehavior
+from rostra.catalog.store.store import Store, fold
+from rostra.common.durations import parse_duration
+from rostra.common.model.keys import KeyValue
+from rostra.common.model.sessions import Session, SessionBehavior
 
 
 class Lock(Struct, frozen=True):

@@ -10,11 +10,11 @@ from rostra.catalog.console.impact import Impact
 from rostra.catalog.console.locks import Lock
 from rostra.catalog.console.overview import Problem
 from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, ServiceRow
-from rostra.catalog.console.standing import State, state_of
 from rostra.catalog.console.targets import target_of
 from rostra.catalog.console.window import R, Selected, Window
+from rostra.catalog.store.standing import State, state_of
+from rostra.common.model.catalog import Check
 from rostra.errors import BadRequest
-from rostra.model.catalog import Check
 from rostra.v1 import common_pb2, console_pb2
 
 MAX_OUTPUT_BYTES: Final = 4096

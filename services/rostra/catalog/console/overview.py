@@ -18,11 +18,11 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.access.caller import Caller
-from rostra.catalog.change_lists import Sight, reaches_ms
-from rostra.catalog.changes import Changes
+from rostra.catalog.console.change_lists import Sight, reaches_ms
 from rostra.catalog.console.rows import MILLISECOND_NS, NodeRow, ServiceRow
-from rostra.catalog.console.standing import CRITICAL, WARNING, State
+from rostra.catalog.store.changes import Changes
+from rostra.catalog.store.standing import CRITICAL, WARNING, State
+from rostra.common.access.caller import Caller
 
 MAX_PROBLEMS: Final = 100
 MAX_LOST: Final = 5

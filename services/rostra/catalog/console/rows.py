@@ -8,8 +8,8 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
-from rostra.catalog.console.standing import CHECK_PASSING, CRITICAL, MAINTENANCE, PASSING, WARNING, Standing, State, standing_of, worse
-from rostra.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
+from rostra.catalog.store.standing import CHECK_PASSING, CRITICAL, MAINTENANCE, PASSING, WARNING, Standing, State, standing_of, worse
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 
 MILLISECOND_NS: Final = 1_000_000
 SEPARATOR: Final = "\x1f"

@@ -8,16 +8,16 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.access.caller import Caller
 from rostra.catalog.console.finder import Finder, Hit, HitKind
 from rostra.catalog.console.kept_rows import HealthRows
 from rostra.catalog.console.rows import InstanceRow, instance_row
-from rostra.catalog.console.standing import standing_of
-from rostra.catalog.sorted_records import end_of_prefix
-from rostra.catalog.store import Store, fold
-from rostra.catalog.visibility import sees_service
-from rostra.model.addresses import host_port
-from rostra.rpc.time_slices import begin_request, in_slices
+from rostra.catalog.store.sorted_records import end_of_prefix
+from rostra.catalog.store.standing import standing_of
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.visibility import sees_service
+from rostra.common.access.caller import Caller
+from rostra.common.model.addresses import host_port
+from rostra.common.rpc.time_slices import begin_request, in_slices
 
 MAX_KEYS: Final = 100_000
 """Of more keys, a search finds only those that begin with the text."""

@@ -6,9 +6,10 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from rostra.catalog.state import CatalogState
-from rostra.catalog.store import Key, Store, fold
-from rostra.rpc.time_slices import CHECK_EVERY, TimeSlice
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.tables import Key
+from rostra.common.rpc.time_slices import CHECK_EVERY, TimeSlice
 
 AT_ONCE: Final = 256
 """Records between two looks at the clock."""

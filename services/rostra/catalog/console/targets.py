@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from rostra.config.durations import format_go_duration
-from rostra.model.check_kinds import CHECK_KINDS, CheckDefinition
+from rostra.common.durations import format_go_duration
+from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
 
 
 def target_of(definition: CheckDefinition) -> str:

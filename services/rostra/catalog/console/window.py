@@ -14,7 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.catalog.console.rows import Row
-from rostra.catalog.console.standing import CRITICAL, MAINTENANCE, PASSING, WARNING, State
+from rostra.catalog.store.standing import CRITICAL, MAINTENANCE, PASSING, WARNING, State
 from rostra.errors import BadRequest
 
 DEFAULT_ROWS: Final = 200

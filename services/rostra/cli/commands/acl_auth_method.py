@@ -82,7 +82,7 @@ def _fields(options: Namespace) -> Object:
     texts = {"Description": options.description, "DisplayName": options.display_name, "TokenLocality": options.token_locality}
     given: Object = {field: text for field, text in texts.items() if text}
     if options.max_token_ttl:
-        from rostra.config.durations import format_duration
+        from rostra.common.durations import format_duration
 
         given["MaxTokenTTL"] = format_duration(options.max_token_ttl)
     if options.config:

@@ -11,8 +11,8 @@ from rostra.cli.access_objects import TOKENS
 from rostra.cli.files import text_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
+from rostra.common.model.access_rules import is_uuid
 from rostra.errors import BadRequest, Unsupported
-from rostra.model.access_rules import is_uuid
 
 
 def run(arguments: Sequence[str]) -> int:

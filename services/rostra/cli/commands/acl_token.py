@@ -55,7 +55,7 @@ def run_create(arguments: Sequence[str]) -> int:
         **required_links(options, api, "token", has_roles=True),
     }
     if options.expires_ttl:
-        from rostra.config.durations import format_duration
+        from rostra.common.durations import format_duration
 
         token["ExpirationTTL"] = format_duration(options.expires_ttl)
     return show(options, TOKENS, AccessObjects(api, TOKENS).create(token))

@@ -9,15 +9,15 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from rostra.base64_text import decode_base64
 from rostra.cli import exits
 from rostra.cli.files import data_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
 from rostra.cli.key_store import KeyStore, has_hidden_characters
 from rostra.cli.output import complain, tracked, visible
+from rostra.common.base64_text import decode_base64
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict
-from rostra.text_files import decode
 
 OPERATIONS_MAX: Final = 64
 BODY_SIZE_MAX: Final = 512 * 1024

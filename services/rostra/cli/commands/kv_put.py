@@ -5,12 +5,12 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Sequence
 
-from rostra.base64_text import decode_base64
 from rostra.cli import exits
 from rostra.cli.files import data_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import WRITING, KeyStore, has_hidden_characters
+from rostra.common.base64_text import decode_base64
 from rostra.errors import BadRequest, Conflict
 
 

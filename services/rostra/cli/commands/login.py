@@ -12,8 +12,8 @@ from rostra.cli.access_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest
-from rostra.text_files import decode
 
 
 def run(arguments: Sequence[str]) -> int:

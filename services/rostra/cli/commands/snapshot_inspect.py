@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from rostra.backup.archive import ArchiveReader, BadSnapshot, Meta, Summary
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import Progress, opened, print_json, print_table
+from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta, Summary
 from rostra.errors import BadRequest
 
 PART_BYTES = 128 * 1024

@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO
 
-from rostra.backup.archive import ArchiveReader, BadSnapshot
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress
+from rostra.common.backup.archive import ArchiveReader, BadSnapshot
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 

@@ -31,8 +31,8 @@ def run(arguments: Sequence[str]) -> int:
     for path in (certificate_file, key_file):
         if os.path.lexists(path):
             raise Conflict(f"{path} already exists.")
-    from rostra.tls.authority import make_authority
-    from rostra.tls.material import utc_now
+    from rostra.common.tls.authority import make_authority
+    from rostra.common.tls.material import utc_now
 
     allowed = [*options.additional_name_constraint, options.domain, "localhost"] if options.name_constraint else []
     made = make_authority(utc_now(), options.days, allowed)

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain
-from rostra.config import load
-from rostra.config.effective import as_json, as_text
+from rostra.common.config import load
+from rostra.common.config.effective import as_json, as_text
 from rostra.errors import BadRequest
 
 
@@ -34,7 +34,7 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest("Must specify at least one config file or directory; rostra validate -h shows how")
     loaded = load([*_as_flags(options.config_format, options.arguments), *agent_flags], os.environ)
     if loaded.settings.tls.is_on:
-        from rostra.tls.certificates import ProcessCertificates
+        from rostra.common.tls.certificates import ProcessCertificates
 
         for event, fields in ProcessCertificates(loaded.settings.tls).notes:
             complain(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")

@@ -18,7 +18,7 @@ The services on top of it:
 ``driver``       one server as a whole; implements ``Engine``
 ``machines``     the attached state machines
 ``membership``   the servers, for operators
-``role``         the role, in the place of ``rostra.consensus.role``
+``role``         the role, in the place of ``rostra.consensus.raft.role``
 
 The calls to etcd:
 

@@ -8,9 +8,9 @@ from typing import Final, Protocol
 import grpc
 from grpc import aio
 
+from rostra.common.rpc.channels import connect_outside
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.etcd import wire_pb2
-from rostra.rpc.channels import connect_outside
-from rostra.rpc.hold_time import HOLD_S
 
 MAX_ANSWER_BYTES: Final = 64 << 20
 """More than ``log.PAGE`` batches of the largest size. gRPC's own limit is 4 MiB."""

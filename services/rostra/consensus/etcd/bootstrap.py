@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from rostra.consensus.core.model import EntryKind
 from rostra.consensus.etcd.keys import Batch, Cluster, Keys, Snapshot, encode_batch, encode_record
 from rostra.consensus.etcd.methods import is_missing, put, transaction
-from rostra.consensus.model import EntryKind
 from rostra.etcd import wire_pb2
 
 FIRST_TERM = 1

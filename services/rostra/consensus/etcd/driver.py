@@ -14,7 +14,8 @@ import random
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 
-from rostra.consensus.engine import Leadership
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.consensus.core.model import PeerId, ReadMode
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Server
@@ -25,14 +26,13 @@ from rostra.consensus.etcd.reads import ATTEMPT_S, Reads
 from rostra.consensus.etcd.snapshots import Snapshots
 from rostra.consensus.etcd.state import State
 from rostra.consensus.etcd.write import Writer
-from rostra.consensus.limits import Limits
-from rostra.consensus.model import PeerId, ReadMode
-from rostra.consensus.peers import Peers
-from rostra.consensus.proposals import Outcome
-from rostra.consensus.report import describe_configuration
-from rostra.consensus.watch import Watched
+from rostra.consensus.peers.peers import Peers
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.report import describe_configuration
+from rostra.consensus.service.view import Leadership
+from rostra.consensus.service.watch import Watched
 from rostra.errors import Conflict, NoLeader, NotLeader, Timeout, Unavailable, UnknownOutcome
-from rostra.rpc.hold_time import HOLD_S
 
 log = logging.getLogger("rostra.consensus")
 

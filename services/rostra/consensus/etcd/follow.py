@@ -15,6 +15,7 @@ import uuid
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from rostra.common.rpc.back_off import BackOff
 from rostra.consensus.etcd.access import Access, Changes
 from rostra.consensus.etcd.bootstrap import create_request, name_request
 from rostra.consensus.etcd.failures import Compacted
@@ -23,7 +24,6 @@ from rostra.consensus.etcd.log import PAGE, Behind
 from rostra.consensus.etcd.state import Found, Restored, State
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.etcd import wire_pb2
-from rostra.rpc.back_off import BackOff
 
 log = logging.getLogger("rostra.consensus")
 

@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from rostra.consensus.model import Entry
+from rostra.consensus.core.model import Entry
 from rostra.errors import Conflict
 from rostra.etcd import wire_pb2
 

@@ -17,10 +17,10 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from rostra.consensus.core.log import ENTRY_OVERHEAD, size_of
+from rostra.consensus.core.model import Entry, EntryKind
 from rostra.consensus.etcd.keys import Batch, Keys, encode_batch
 from rostra.consensus.etcd.methods import get, is_missing, put, transaction
-from rostra.consensus.log import ENTRY_OVERHEAD, size_of
-from rostra.consensus.model import Entry, EntryKind
 from rostra.etcd import wire_pb2
 
 PAGE: Final = 32

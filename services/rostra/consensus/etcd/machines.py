@@ -7,13 +7,13 @@ import math
 import time
 from collections.abc import AsyncIterator
 
-from rostra.consensus.attachments import Attachments
+from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.etcd.keys import Snapshot
 from rostra.consensus.etcd.snapshots import Snapshots
 from rostra.consensus.etcd.state import State
-from rostra.consensus.limits import Limits
-from rostra.consensus.metrics import RAFT
-from rostra.consensus.model import SnapshotMeta
+from rostra.consensus.service.attachments import Attachments
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import RAFT
 from rostra.errors import Unavailable
 
 log = logging.getLogger("rostra.consensus")

@@ -16,6 +16,8 @@ from typing import Any, Final, TypeVar
 from google.protobuf.message import Message
 from grpc import aio
 
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
 from rostra.consensus.etcd.failures import Failure, Finding
 from rostra.consensus.etcd.login import Login
@@ -24,8 +26,6 @@ from rostra.consensus.etcd.methods import Method
 from rostra.consensus.etcd.watching import Watch
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd import wire_pb2
-from rostra.rpc.back_off import BackOff
-from rostra.rpc.hold_time import HOLD_S
 
 MOVE_ON_S: Final = 0.7
 """How long a member may be silent. Then the next one gets the request too. The first attempt stays open: if etcd is only slow, its answer

@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from rostra.consensus.convert import configuration_to_proto, peer_to_proto
+from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.methods import delete, transaction
-from rostra.consensus.model import PeerId
-from rostra.consensus.peers import Peers
+from rostra.consensus.peers.peers import Peers
+from rostra.consensus.service.convert import configuration_to_proto, peer_to_proto
 from rostra.errors import BadRequest, NoLeader, NotFound, RostraError, Unsupported
 from rostra.v1 import consensus_pb2
 

@@ -14,13 +14,13 @@ import random
 from collections.abc import Callable
 from typing import Final
 
+from rostra.common.rpc.back_off import BackOff
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Leader, Server, decode_record, encode_record
 from rostra.consensus.etcd.methods import delete, get, is_unchanged, put, transaction
 from rostra.consensus.etcd.write import Writer
 from rostra.errors import Conflict, RostraError
-from rostra.rpc.back_off import BackOff
 
 log = logging.getLogger("rostra.consensus")
 

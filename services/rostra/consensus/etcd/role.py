@@ -1,4 +1,4 @@
-"""The consensus role with the log in etcd, in the place of ``rostra.consensus.role``."""
+"""The consensus role with the log in etcd, in the place of ``rostra.consensus.raft.role``."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.channels import Connector
+from rostra.common.telemetry.metrics import expose_stats
+from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.health import Health
 from rostra.consensus.etcd.keys import Keys, Server
 from rostra.consensus.etcd.members import Members
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.state import State
-from rostra.consensus.limits import Limits
-from rostra.consensus.metrics import RAFT
-from rostra.consensus.model import PeerId
-from rostra.consensus.peers import AddressBook, Peers
-from rostra.consensus.proposals import CheckCommand, accept_any
-from rostra.consensus.servicer import ConsensusServicer
-from rostra.model.identity import Identity
-from rostra.rpc.channels import Connector
-from rostra.telemetry.metrics import expose_stats
+from rostra.consensus.peers.peers import AddressBook, Peers
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.service.proposals import CheckCommand, accept_any
+from rostra.consensus.service.servicer import ConsensusServicer
 from rostra.version import COMMAND_LEVEL
 
 log = logging.getLogger("rostra.consensus")

@@ -6,11 +6,11 @@ import enum
 from collections.abc import Iterable, Sequence
 from typing import Final, NoReturn
 
-from rostra.consensus.configuration import Configuration
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.model import Member, PeerId, SnapshotMeta, Suffrage
 from rostra.consensus.etcd.keys import Batch, Cluster, Keys, Leader, Server, Snapshot, decode_batch, decode_record
 from rostra.consensus.etcd.log import PAGE, Behind, Log, Place
 from rostra.consensus.etcd.methods import transaction
-from rostra.consensus.model import Member, PeerId, SnapshotMeta, Suffrage
 from rostra.errors import Conflict, Unsupported
 from rostra.etcd import wire_pb2
 

@@ -16,17 +16,17 @@ from typing import Final
 from msgspec import Struct
 from prometheus_client import Counter
 
+from rostra.common.model.consensus import Committed
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.failures import Refused
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch
 from rostra.consensus.etcd.log import Election, append_request, first_of_term, next_batch
-from rostra.consensus.limits import Limits
-from rostra.consensus.metrics import RAFT
-from rostra.consensus.proposals import Outcome
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.service.proposals import Outcome
 from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, RostraError, UnknownOutcome
 from rostra.etcd import wire_pb2
-from rostra.model.consensus import Committed
 
 BATCH_BYTES: Final = 256 * 1024
 """Maximum size of a batch with the commands of several callers. Those of one caller come in one message of at most 1 MiB. etcd takes up to

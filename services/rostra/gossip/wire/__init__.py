@@ -15,5 +15,8 @@ memory use is bounded by the constants in ``limits``.
 ``records``        structs as maps with named fields
 ``msgpack``        the msgpack dialect
 ``limits``         limits on the size of input
+``address``        IP address and port of a member; ``versions`` are its protocol versions
+``keyring``        the encryption keys of a pool
+``work_queue``     splits long work into steps, so that the event loop is not blocked
 ``errors``         ``WireError`` and its reasons
 """

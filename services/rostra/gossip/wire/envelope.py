@@ -6,9 +6,9 @@ import struct
 from collections.abc import Callable
 from typing import Final
 
-from rostra.gossip.keyring import Keyring
 from rostra.gossip.wire import boxes, limits
 from rostra.gossip.wire.errors import Reason, WireError
+from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import MessageType
 
 _LABEL: Final = MessageType.LABEL

@@ -25,7 +25,7 @@ from rostra.gossip.wire.records import (
     uint32,
     uint64,
 )
-from rostra.gossip.work_queue import CooperativeTask, finish, groups
+from rostra.gossip.wire.work_queue import CooperativeTask, finish, groups
 
 
 class SerfType(enum.IntEnum):

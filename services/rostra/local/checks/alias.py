@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from rostra.common.model.catalog import Check, HealthStatus
 from rostra.local.checks.outcome import Outcome, critical, passing
-from rostra.model.catalog import Check, HealthStatus
 
 
 def alias_outcome(node: str, service_id: str, *, exists: bool, checks: Iterable[Check]) -> Outcome:

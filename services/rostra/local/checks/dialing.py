@@ -13,8 +13,8 @@ from typing import Final
 
 from msgspec import Struct, field
 
-from rostra.client_tls import client_context
-from rostra.model.addresses import host_port
+from rostra.common.client_tls import client_context
+from rostra.common.model.addresses import host_port
 
 NEXT_ADDRESS_S: Final = 0.3
 MAX_LOOKUPS: Final = 64

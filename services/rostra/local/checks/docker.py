@@ -11,12 +11,12 @@ import struct
 from typing import Final
 from urllib.parse import quote
 
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine
 from rostra.local.checks.http_exchange import ExchangeError
 from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, Tail, critical
 from rostra.local.checks.script import captured, status_of
-from rostra.model.catalog import CheckDefinition
 
 FRAME_HEAD: Final = struct.Struct(">BxxxI")
 """Header in the output of an exec without a terminal: number of the stream (stdout or stderr), number of bytes that follow."""

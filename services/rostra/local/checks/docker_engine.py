@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from rostra.client_tls import client_context
+from rostra.common.client_tls import client_context
 from rostra.local.checks.dialing import Dialer, DialError, Streams, Tls, reason
 from rostra.local.checks.http_exchange import MAX_BODY, Response, read_body, read_head, request_bytes
 from rostra.local.checks.outcome import Tail

@@ -12,12 +12,12 @@ from grpc import aio
 from grpc_health.v1 import health_pb2
 from msgspec.structs import replace
 
-from rostra.client_tls import client_context
+from rostra.common.client_tls import client_context
+from rostra.common.model.addresses import host_port
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, Tls, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 from rostra.local.checks.tunnel import tunnel
-from rostra.model.addresses import host_port
-from rostra.model.catalog import CheckDefinition
 
 METHOD: Final = "/grpc.health.v1.Health/Check"
 OPTIONS: Final = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0), ("grpc.enable_http_proxy", 0)]

@@ -6,9 +6,9 @@ import asyncio
 import struct
 from typing import Final
 
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
-from rostra.model.catalog import CheckDefinition
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 SETTINGS, PING, GOAWAY = 4, 6, 7

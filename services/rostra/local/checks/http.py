@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
+from rostra.common.model.catalog import CheckDefinition, HealthStatus
+from rostra.hidden import shown_url
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
 from rostra.local.checks.http_exchange import ExchangeError, Response, read_body, read_head, request_bytes
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, Tail, critical
-from rostra.model.catalog import CheckDefinition, HealthStatus
-from rostra.model.hidden import shown_url
 from rostra.version import VERSION
 
 MAX_REDIRECTS: Final = 10

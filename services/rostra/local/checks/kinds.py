@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from rostra.common.model.catalog import CheckDefinition
+from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker import DockerCheck
 from rostra.local.checks.grpc_health import GrpcCheck
@@ -15,8 +17,6 @@ from rostra.local.checks.outcome import Runner
 from rostra.local.checks.script import ScriptCheck
 from rostra.local.checks.tcp import TcpCheck
 from rostra.local.checks.udp import UdpCheck
-from rostra.model.catalog import CheckDefinition
-from rostra.model.check_kinds import CHECK_KINDS
 
 RUNNERS: Final[Mapping[str, Callable[[CheckDefinition, Dialer, int], Runner]]] = {
     "http": HttpCheck,

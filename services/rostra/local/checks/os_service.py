@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.command import Command
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, Tail, critical, passing
-from rostra.model.catalog import CheckDefinition
 
 COMMAND: Final = ("systemctl", "is-active", "--")
 OUTPUT_MAX: Final = 512

@@ -6,7 +6,7 @@ from typing import Final, Protocol
 
 from msgspec import Struct
 
-from rostra.model.catalog import HealthStatus
+from rostra.common.model.catalog import HealthStatus
 
 DEFAULT_TIMEOUT_S: Final = 10.0
 SCRIPT_TIMEOUT_S: Final = 30.0

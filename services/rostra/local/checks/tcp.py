@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, Tls, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
-from rostra.model.catalog import CheckDefinition
 
 
 class TcpCheck:

@@ -6,10 +6,10 @@ from __future__ import annotations
 import asyncio
 from typing import Any, Final
 
+from rostra.common.model.addresses import host_port
+from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, reason, split_address
 from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
-from rostra.model.addresses import host_port
-from rostra.model.catalog import CheckDefinition
 
 PROBE: Final = b"rostra health check"
 """Content of the datagram. No probe exists that every UDP service answers, so the text at least names the sender."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING
 
-from rostra.consensus import events
-from rostra.consensus.configuration import Configuration
-from rostra.consensus.core import Role
-from rostra.consensus.model import EntryKind
+from rostra.consensus.core import events
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.model import EntryKind
+from rostra.consensus.core.raft import Role
 
 if TYPE_CHECKING:
     from .world import Server, World

@@ -6,9 +6,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rostra.consensus import events, messages
-from rostra.consensus.core import Role
-from rostra.consensus.messages import Message
+from rostra.consensus.core import events, messages
+from rostra.consensus.core.messages import Message
+from rostra.consensus.core.raft import Role
 
 if TYPE_CHECKING:
     from .world import Server, World

@@ -8,12 +8,12 @@ from typing import Any
 
 from msgspec import structs
 
-from rostra.consensus import messages
-from rostra.consensus.configuration import Configuration
-from rostra.consensus.core import Core, Role
-from rostra.consensus.grants import GivenGrants, HeldGrant
-from rostra.consensus.lease import SendTimes
-from rostra.consensus.model import ChangeAction, Member, ReadMode, SnapshotMeta
+from rostra.consensus.core import messages
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.grants import GivenGrants, HeldGrant
+from rostra.consensus.core.lease import SendTimes
+from rostra.consensus.core.model import ChangeAction, Member, ReadMode, SnapshotMeta
+from rostra.consensus.core.raft import Core, Role
 
 from .moments import Moments
 from .world import GRANTS, OPTIONS, Profile, World

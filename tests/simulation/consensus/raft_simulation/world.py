@@ -15,14 +15,14 @@ from random import Random
 
 from msgspec import structs
 
-from rostra.consensus import events, messages
-from rostra.consensus.configuration import Configuration, decode_configuration
-from rostra.consensus.core import Core, Role
-from rostra.consensus.messages import Message
-from rostra.consensus.model import ChangeAction, Entry, EntryKind, HardState, Member, PeerId, ReadMode, SnapshotMeta, Suffrage, Write
-from rostra.consensus.ready import Options
-from rostra.consensus.storage import MemoryStore
-from rostra.consensus.timing import Timing
+from rostra.consensus.core import events, messages
+from rostra.consensus.core.configuration import Configuration, decode_configuration
+from rostra.consensus.core.messages import Message
+from rostra.consensus.core.model import ChangeAction, Entry, EntryKind, HardState, Member, PeerId, ReadMode, SnapshotMeta, Suffrage, Write
+from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.core.ready import Options
+from rostra.consensus.core.timing import Timing
+from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import RostraError
 
 from .checkers import Checkers, require

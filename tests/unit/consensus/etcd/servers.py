@@ -9,13 +9,13 @@ from collections.abc import AsyncIterator, Sequence
 from random import Random
 from typing import Any
 
-from rostra.consensus.attachment import Entries, Restore, SnapshotWanted
+from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.keys import Keys, Server, decode_batch
 from rostra.consensus.etcd.state import State
-from rostra.consensus.limits import Limits
-from rostra.consensus.model import PeerId
-from rostra.consensus.proposals import Outcome
+from rostra.consensus.service.attachment import Entries, Restore, SnapshotWanted
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.proposals import Outcome
 from rostra.errors import NotLeader, RostraError, Unavailable, UnknownOutcome
 
 from .link import Faults, Link

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
+from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.access import MAX_ANSWER_BYTES
 from rostra.consensus.etcd.bootstrap import create_request
 from rostra.consensus.etcd.keys import Batch, Cluster, encode_batch
 from rostra.consensus.etcd.log import PAGE, append_request, next_batch, read_request
 from rostra.consensus.etcd.state import Found, State
 from rostra.consensus.etcd.write import BATCH_BYTES
-from rostra.consensus.model import PeerId
 from rostra.etcd import wire_pb2
-from rostra.rpc.inprocess import MAX_MESSAGE_BYTES
 
 from .servers import KEYS
 from .store import Store

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
+from rostra.common.model.consensus import Committed
+from rostra.consensus.core.model import ReadMode
 from rostra.consensus.etcd import snapshots
 from rostra.consensus.etcd.failures import OutOfSpace
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.methods import delete, put, transaction
-from rostra.consensus.model import ReadMode
 from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, RostraError, UnknownOutcome, Unsupported
 from rostra.etcd import wire_pb2
-from rostra.model.consensus import Committed
 from rostra.v1 import consensus_pb2
 
 from .link import Faults

@@ -11,9 +11,9 @@ from collections import Counter
 
 import pytest
 
-from rostra.consensus.model import ReadMode
+from rostra.common.model.consensus import Committed
+from rostra.consensus.core.model import ReadMode
 from rostra.errors import RostraError, UnknownOutcome
-from rostra.model.consensus import Committed
 
 from .link import Faults
 from .servers import Cluster

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.bootstrap import create_request
 from rostra.consensus.etcd.keys import Cluster, Keys
 from rostra.consensus.etcd.log import append_request, next_batch
 from rostra.consensus.etcd.state import Found, State
-from rostra.consensus.model import PeerId
 
 from .store import Store
 

@@ -16,13 +16,13 @@ import pytest
 from grpc import aio
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
+from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.local.checks.dialing import Dialer, DialError, split_address
 from rostra.local.checks.grpc_health import GrpcCheck
 from rostra.local.checks.h2ping import ACK, GOAWAY, PING, PREFACE, SETTINGS, H2PingCheck, frame
 from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.tcp import TcpCheck
 from rostra.local.checks.udp import PROBE, UdpCheck
-from rostra.model.catalog import CheckDefinition, HealthStatus
 from tests.process.harness.ports import free_port
 
 from .servers import closed_port, serving

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.local.checks.kinds import RUNNERS
-from rostra.model.check_kinds import CHECK_KINDS
 
 
 def test_each_kind_that_is_run_has_a_runner() -> None:

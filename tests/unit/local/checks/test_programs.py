@@ -19,13 +19,13 @@ import psutil
 import pytest
 import uvloop
 
+from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.local.checks import command
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker import DockerCheck
 from rostra.local.checks.os_service import OsServiceCheck
 from rostra.local.checks.outcome import Outcome, Tail
 from rostra.local.checks.script import ScriptCheck
-from rostra.model.catalog import CheckDefinition, HealthStatus
 from tests.process.harness.system import has_ended
 from tests.process.harness.waiting import eventually
 

@@ -1,0 +1,290 @@
+"""The JSON of the records of access control (https://developer.hashicorp.com/consul/api-docs/acl), and their times."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+from msgspec import UNSET, Raw, Struct, UnsetType, field
+
+from rostra.common.durations import format_go_duration
+from rostra.common.model.access import (
+    AccessRecord,
+    AuthMethod,
+    BindingRule,
+    Link,
+    NodeIdentity,
+    Policy,
+    Replication,
+    Role,
+    ServiceIdentity,
+    TemplatedPolicy,
+    Token,
+    change_hash,
+)
+
+SECOND_NS: Final = 10**9
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_TIME: Final = re.compile(r"(\d{4}-\d{2}-\d{2}T\d{2}:\d{2}:\d{2})(?:\.(\d+))?(Z|[+-]\d{2}:\d{2})")
+NO_TIME: Final = "0001-01-01T00:00:00Z"
+"""How Go writes that there is no time."""
+
+
+class LinkRecord(Struct, rename="pascal"):
+    """A link to a policy or role."""
+
+    id: str = field(name="ID")
+    name: str
+
+
+class ServiceIdentityRecord(Struct, rename="pascal"):
+    """A service that a token or role may act for."""
+
+    service_name: str
+    datacenters: tuple[str, ...] | UnsetType
+
+
+class NodeIdentityRecord(Struct, rename="pascal"):
+    """A node that a token or role may act for."""
+
+    node_name: str
+    datacenter: str
+
+
+class TemplateVariablesRecord(Struct, rename="pascal"):
+    """The variables of a templated policy."""
+
+    name: str
+
+
+class TemplatedPolicyRecord(Struct, rename="pascal"):
+    """A templated policy that a token or role has."""
+
+    template_name: str
+    template_variables: TemplateVariablesRecord | UnsetType
+    datacenters: tuple[str, ...] | UnsetType
+
+
+class PolicyRecord(Struct, rename="pascal"):
+    """A policy. Lists have no rules."""
+
+    id: str = field(name="ID")
+    name: str
+    description: str
+    rules: str | UnsetType
+    datacenters: tuple[str, ...] | UnsetType | None
+    hash: str
+    create_index: int
+    modify_index: int
+
+
+class RoleRecord(Struct, rename="pascal"):
+    """A role."""
+
+    id: str = field(name="ID")
+    name: str
+    description: str
+    policies: list[LinkRecord] | UnsetType
+    service_identities: list[ServiceIdentityRecord] | UnsetType
+    node_identities: list[NodeIdentityRecord] | UnsetType
+    templated_policies: list[TemplatedPolicyRecord] | UnsetType
+    hash: str
+    create_index: int
+    modify_index: int
+
+
+class TokenRecord(Struct, rename="pascal"):
+    """A token. Lists have no secrets. ``id`` is there only in the answer to the bootstrap."""
+
+    id: str | UnsetType = field(name="ID")
+    accessor_id: str = field(name="AccessorID")
+    secret_id: str | UnsetType = field(name="SecretID")
+    description: str
+    policies: list[LinkRecord] | UnsetType
+    roles: list[LinkRecord] | UnsetType
+    service_identities: list[ServiceIdentityRecord] | UnsetType
+    node_identities: list[NodeIdentityRecord] | UnsetType
+    templated_policies: list[TemplatedPolicyRecord] | UnsetType
+    local: bool
+    auth_method: str | UnsetType
+    expiration_time: str | UnsetType
+    create_time: str
+    hash: str
+    create_index: int
+    modify_index: int
+
+
+class AuthMethodRecord(Struct, rename="pascal"):
+    """An auth method. Lists have neither its configuration nor the fields about tokens."""
+
+    max_token_ttl: str | UnsetType = field(name="MaxTokenTTL")
+    name: str
+    type: str
+    display_name: str | UnsetType
+    description: str | UnsetType
+    token_locality: str | UnsetType
+    config: Raw | UnsetType
+    create_index: int
+    modify_index: int
+
+
+class BindingRuleRecord(Struct, rename="pascal"):
+    """A binding rule."""
+
+    id: str = field(name="ID")
+    description: str
+    auth_method: str
+    selector: str
+    bind_type: str
+    bind_name: str
+    bind_vars: TemplateVariablesRecord | UnsetType
+    create_index: int
+    modify_index: int
+
+
+def acl_record(record: AccessRecord, *, listed: bool = False) -> Struct:
+    """What is shown of a record, alone or in a list."""
+    match record:
+        case Policy():
+            return _policy(record, listed)
+        case Role():
+            return _role(record)
+        case Token():
+            return token_record(record)
+        case AuthMethod():
+            return _auth_method(record, listed)
+        case BindingRule():
+            return BindingRuleRecord(
+                id=record.id,
+                description=record.description,
+                auth_method=record.auth_method,
+                selector=record.selector,
+                bind_type=record.bind_type,
+                bind_name=record.bind_name,
+                bind_vars=TemplateVariablesRecord(record.template_variable) if record.template_variable else UNSET,
+                create_index=record.create_index,
+                modify_index=record.modify_index,
+            )
+
+
+def token_record(token: Token, *, is_bootstrap: bool = False) -> TokenRecord:
+    """What is shown of a token."""
+    return TokenRecord(
+        id=token.secret_id if is_bootstrap else UNSET,
+        accessor_id=token.accessor_id,
+        secret_id=token.secret_id or UNSET,
+        description=token.description,
+        policies=_links(token.policies),
+        roles=_links(token.roles),
+        service_identities=_services(token.service_identities),
+        node_identities=_nodes(token.node_identities),
+        templated_policies=_templated(token.templated_policies),
+        local=token.is_local,
+        auth_method=token.auth_method or UNSET,
+        expiration_time=format_time(token.expiration_time_ns) if token.expiration_time_ns else UNSET,
+        create_time=format_time(token.create_time_ns),
+        hash=change_hash(token),
+        create_index=token.create_index,
+        modify_index=token.modify_index,
+    )
+
+
+def replication_record(replication: Replication) -> dict[str, Any]:
+    """How the copies of what the primary datacenter has are. Consul has an index for each kind of record."""
+
+    def seconds(time_ns: int) -> str:
+        return format_time(time_ns - time_ns % SECOND_NS) if time_ns else NO_TIME
+
+    record = {
+        "Enabled": bool(replication.primary),
+        "Running": replication.is_running,
+        "SourceDatacenter": replication.primary,
+        "ReplicationType": "" if not replication.primary else "tokens" if replication.has_tokens else "policies",
+        "ReplicatedIndex": replication.index,
+        "ReplicatedRoleIndex": replication.index,
+        "ReplicatedTokenIndex": replication.index if replication.has_tokens else 0,
+        "LastSuccess": seconds(replication.last_success_ns),
+        "LastError": seconds(replication.last_error_ns),
+    }
+    return {**record, "LastErrorMessage": replication.error} if replication.error else record
+
+
+def format_time(time_ns: int) -> str:
+    """RFC 3339 in UTC, to the nanosecond, without zeros at the end."""
+    seconds, rest_ns = divmod(time_ns, SECOND_NS)
+    fraction = f".{rest_ns:09}".rstrip("0") if rest_ns else ""
+    return f"{_EPOCH + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S}{fraction}Z"
+
+
+def parse_time(text: str) -> int:
+    """Nanoseconds since 1970 of a time in RFC 3339; 0 for Go's empty time. Raises ``ValueError``."""
+    found = _TIME.fullmatch(text)
+    if found is None:
+        raise ValueError(text)
+    if text == NO_TIME:
+        return 0
+    moment = datetime.fromisoformat(found[1] + found[3])
+    return (moment - _EPOCH) // timedelta(seconds=1) * SECOND_NS + int((found[2] or "0")[:9].ljust(9, "0"))
+
+
+def _policy(policy: Policy, listed: bool) -> PolicyRecord:
+    return PolicyRecord(
+        id=policy.id,
+        name=policy.name,
+        description=policy.description,
+        rules=UNSET if listed else policy.rules,
+        datacenters=policy.datacenters or (None if listed else UNSET),
+        hash=change_hash(policy),
+        create_index=policy.create_index,
+        modify_index=policy.modify_index,
+    )
+
+
+def _role(role: Role) -> RoleRecord:
+    return RoleRecord(
+        id=role.id,
+        name=role.name,
+        description=role.description,
+        policies=_links(role.policies),
+        service_identities=_services(role.service_identities),
+        node_identities=_nodes(role.node_identities),
+        templated_policies=_templated(role.templated_policies),
+        hash=change_hash(role),
+        create_index=role.create_index,
+        modify_index=role.modify_index,
+    )
+
+
+def _auth_method(method: AuthMethod, listed: bool) -> AuthMethodRecord:
+    return AuthMethodRecord(
+        max_token_ttl=format_go_duration(method.max_token_ttl_ns / SECOND_NS) if method.max_token_ttl_ns and not listed else UNSET,
+        name=method.name,
+        type=method.type,
+        display_name=method.display_name or UNSET,
+        description=method.description or UNSET,
+        token_locality=UNSET if listed else method.token_locality or UNSET,
+        config=UNSET if listed else Raw(method.config.encode()),
+        create_index=method.create_index,
+        modify_index=method.modify_index,
+    )
+
+
+def _links(links: Sequence[Link]) -> Any:
+    return [LinkRecord(link.id, link.name) for link in links] or UNSET
+
+
+def _services(identities: Sequence[ServiceIdentity]) -> Any:
+    return [ServiceIdentityRecord(each.service, each.datacenters or UNSET) for each in identities] or UNSET
+
+
+def _nodes(identities: Sequence[NodeIdentity]) -> Any:
+    return [NodeIdentityRecord(each.node, each.datacenter) for each in identities] or UNSET
+
+
+def _templated(policies: Sequence[TemplatedPolicy]) -> Any:
+    return [
+        TemplatedPolicyRecord(each.template, TemplateVariablesRecord(each.name) if each.name else UNSET, each.datacenters or UNSET)
+        for each in policies
+    ] or UNSET

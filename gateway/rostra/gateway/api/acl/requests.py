@@ -1,0 +1,266 @@
+"""Reads the bodies of ``/v1/acl``. Statuses and texts of refusals are Consul's."""
+
+from __future__ import annotations
+
+from typing import Any, ClassVar, Final
+
+from msgspec import field
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.access import AuthMethod, BindingRule, Link, NodeIdentity, Policy, Role, ServiceIdentity, TemplatedPolicy, Token
+from rostra.gateway.api.acl.records import SECOND_NS, parse_time
+from rostra.gateway.api.discovery.registrations import duration_problem
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.encoding import encode_json
+
+SHOWN: Final = frozenset({"hash", "createtime", "createindex", "modifyindex"})
+"""Fields of answers that a client may send back. They are ignored."""
+MAX_NS: Final = 2**63 - 1
+
+
+class LinkBody(Body):
+    """A link to a policy or role, by ID or name."""
+
+    id: str = field(name="ID", default="")
+    name: str = ""
+
+
+class ServiceIdentityBody(Body):
+    """A service that a token or role may act for."""
+
+    service_name: str = ""
+    datacenters: list[str] = []
+
+
+class NodeIdentityBody(Body):
+    """A node that a token or role may act for."""
+
+    node_name: str = ""
+    datacenter: str = ""
+
+
+class TemplateVariablesBody(Body):
+    """The variables of a templated policy."""
+
+    name: str = ""
+
+
+class TemplatedPolicyBody(Body):
+    """A templated policy that a token or role gets."""
+
+    template_name: str = ""
+    template_variables: TemplateVariablesBody = field(default_factory=TemplateVariablesBody)
+    datacenters: list[str] = []
+
+
+class BootstrapBody(Body):
+    """``PUT /v1/acl/bootstrap``. ``BootstrapSecret`` is a UUID; without it, the token gets a random secret."""
+
+    is_optional: ClassVar = True
+
+    bootstrap_secret: str = ""
+
+
+class PolicyBody(Body):
+    """``PUT /v1/acl/policy``."""
+
+    ignored: ClassVar = SHOWN
+
+    id: str = field(name="ID", default="")
+    name: str = ""
+    description: str = ""
+    rules: str = ""
+    datacenters: list[str] = []
+
+
+class RoleBody(Body):
+    """``PUT /v1/acl/role``."""
+
+    ignored: ClassVar = SHOWN
+
+    id: str = field(name="ID", default="")
+    name: str = ""
+    description: str = ""
+    policies: list[LinkBody] = []
+    service_identities: list[ServiceIdentityBody] = []
+    node_identities: list[NodeIdentityBody] = []
+    templated_policies: list[TemplatedPolicyBody] = []
+
+
+class TokenBody(Body):
+    """``PUT /v1/acl/token``. ``ExpirationTTL`` is text with a unit, or nanoseconds."""
+
+    ignored: ClassVar = SHOWN
+
+    accessor_id: str = field(name="AccessorID", default="")
+    secret_id: str = field(name="SecretID", default="")
+    description: str = ""
+    policies: list[LinkBody] = []
+    roles: list[LinkBody] = []
+    service_identities: list[ServiceIdentityBody] = []
+    node_identities: list[NodeIdentityBody] = []
+    templated_policies: list[TemplatedPolicyBody] = []
+    local: bool = False
+    expiration_ttl: str | int = field(name="ExpirationTTL", default=0)
+    expiration_time: str = ""
+    auth_method: str = ""
+    rules: str = ""
+
+
+class AuthMethodBody(Body):
+    """``PUT /v1/acl/auth-method``."""
+
+    ignored: ClassVar = SHOWN
+
+    name: str = ""
+    type: str = ""
+    display_name: str = ""
+    description: str = ""
+    max_token_ttl: str | int = field(name="MaxTokenTTL", default=0)
+    token_locality: str = ""
+    config: dict[str, Any] = {}
+
+
+class BindingRuleBody(Body):
+    """``PUT /v1/acl/binding-rule``."""
+
+    ignored: ClassVar = SHOWN
+
+    id: str = field(name="ID", default="")
+    description: str = ""
+    auth_method: str = ""
+    selector: str = ""
+    bind_type: str = ""
+    bind_name: str = ""
+    bind_vars: TemplateVariablesBody = field(default_factory=TemplateVariablesBody)
+
+
+def policy_from_body(body: bytes, policy_id: str) -> Policy:
+    """The policy that a client sends for the ID in the path, which is empty for a new one."""
+    wish = decode_body(body, PolicyBody, _hint("Policy"))
+    if not policy_id and wish.id:
+        raise HttpError(400, "Bad request: Cannot specify the ID when creating a new policy")
+    _check_id(wish.id, policy_id, "Policy ID")
+    return Policy(policy_id, wish.name, wish.description, wish.rules, tuple(wish.datacenters))
+
+
+def role_from_body(body: bytes, role_id: str) -> Role:
+    """The role that a client sends for the ID in the path."""
+    wish = decode_body(body, RoleBody, _hint("Role"))
+    _check_id(wish.id, role_id, "Role ID")
+    return Role(
+        id=role_id,
+        name=wish.name,
+        description=wish.description,
+        policies=_links(wish.policies),
+        service_identities=_services(wish.service_identities),
+        node_identities=_nodes(wish.node_identities),
+        templated_policies=_templated(wish.templated_policies),
+    )
+
+
+def token_from_body(body: bytes, accessor_id: str) -> tuple[Token, int]:
+    """The token that a client sends for the accessor ID in the path, and the nanoseconds until it expires."""
+    wish = decode_body(body, TokenBody, _hint("Token"))
+    if accessor_id:
+        _check_id(wish.accessor_id, accessor_id, "Token Accessor ID")
+    if wish.rules:
+        raise HttpError(500, "Rules cannot be specified for this token")
+    token = Token(
+        accessor_id=accessor_id or wish.accessor_id,
+        secret_id=wish.secret_id,
+        description=wish.description,
+        policies=_links(wish.policies),
+        roles=_links(wish.roles),
+        service_identities=_services(wish.service_identities),
+        node_identities=_nodes(wish.node_identities),
+        templated_policies=_templated(wish.templated_policies),
+        is_local=wish.local,
+        expiration_time_ns=_time(wish.expiration_time),
+        auth_method=wish.auth_method,
+    )
+    return token, _duration_ns(wish.expiration_ttl, "Token")
+
+
+def auth_method_from_body(body: bytes, name: str) -> AuthMethod:
+    """The auth method that a client sends for the name in the path."""
+    wish = decode_body(body, AuthMethodBody, _hint("AuthMethod"))
+    if name:
+        _check_id(wish.name, name, "AuthMethod Name")
+    return AuthMethod(
+        name=name or wish.name,
+        type=wish.type,
+        display_name=wish.display_name,
+        description=wish.description,
+        max_token_ttl_ns=_duration_ns(wish.max_token_ttl, "AuthMethod"),
+        token_locality=wish.token_locality,
+        config=encode_json(wish.config).decode(),
+    )
+
+
+def binding_rule_from_body(body: bytes, rule_id: str) -> BindingRule:
+    """The binding rule that a client sends for the ID in the path."""
+    wish = decode_body(body, BindingRuleBody, _hint("BindingRule"))
+    _check_id(wish.id, rule_id, "BindingRule ID")
+    return BindingRule(
+        id=rule_id,
+        auth_method=wish.auth_method,
+        bind_type=wish.bind_type,
+        bind_name=wish.bind_name,
+        selector=wish.selector,
+        description=wish.description,
+        template_variable=wish.bind_vars.name,
+    )
+
+
+def bootstrap_secret(body: bytes) -> str:
+    """The secret that the first token is to have; empty: a random one."""
+    return decode_body(body, BootstrapBody, _hint("Bootstrap")).bootstrap_secret if body.strip() else ""
+
+
+def clone_description(body: bytes) -> str:
+    """The description of a clone; empty: that of the other token. The rest of the body is ignored, but must be valid."""
+    return decode_body(body, TokenBody, _hint("Token")).description
+
+
+def _hint(kind: str) -> str:
+    return f"Bad request: {kind} decoding failed: "
+
+
+def _check_id(in_body: str, in_path: str, what: str) -> None:
+    if in_body and in_body.lower() != in_path.lower():
+        raise HttpError(400, f"Bad request: {what} in URL and payload do not match")
+
+
+def _time(text: str) -> int:
+    try:
+        return parse_time(text) if text else 0
+    except (ValueError, OverflowError):
+        raise HttpError(400, f'{_hint("Token")}parsing time "{text}": it is not in the format of RFC 3339') from None
+
+
+def _duration_ns(given: str | int, kind: str) -> int:
+    """Nanoseconds of a duration with a unit, or of a number of nanoseconds."""
+    if isinstance(given, str):
+        try:
+            return round(parse_duration(given) * SECOND_NS) if given else 0
+        except ValueError:
+            raise HttpError(400, f"{_hint(kind)}time: {duration_problem(given)}") from None
+    return max(-MAX_NS, min(given, MAX_NS))
+
+
+def _links(links: list[LinkBody]) -> tuple[Link, ...]:
+    return tuple(Link(link.id, link.name) for link in links)
+
+
+def _services(identities: list[ServiceIdentityBody]) -> tuple[ServiceIdentity, ...]:
+    return tuple(ServiceIdentity(each.service_name, tuple(each.datacenters)) for each in identities)
+
+
+def _nodes(identities: list[NodeIdentityBody]) -> tuple[NodeIdentity, ...]:
+    return tuple(NodeIdentity(each.node_name, each.datacenter) for each in identities)
+
+
+def _templated(policies: list[TemplatedPolicyBody]) -> tuple[TemplatedPolicy, ...]:
+    return tuple(TemplatedPolicy(each.template_name, each.template_variables.name, tuple(each.datacenters)) for each in policies)

@@ -1,0 +1,81 @@
+"""``/v1/acl/templated-policy``: https://developer.hashicorp.com/consul/api-docs/acl/templated-policies"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.access.identities import TEMPLATES, VARIABLE, render
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.questions import Question
+from rostra.common.model.access import Policy
+from rostra.errors import BadRequest, PermissionDenied
+from rostra.gateway.api.acl.logins import DECODING
+from rostra.gateway.api.acl.records import acl_record
+from rostra.gateway.api.base.upstreams import AclApi
+from rostra.gateway.http.answer import Answer, HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.render import render_json
+from rostra.gateway.http.request import Request
+from rostra.gateway.settings import GatewaySettings
+
+NAMED: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
+"""The schema of the variables, as JSON in a text."""
+
+
+class VariablesBody(Body):
+    """``POST /v1/acl/templated-policy/preview/…``: the variables of the template."""
+
+    name: str = ""
+
+
+class TemplateRecord(Struct, rename="pascal"):
+    """A template of policies. ``schema`` is empty if it has no variables."""
+
+    template_name: str
+    schema: str
+    template: str
+
+
+class TemplateEndpoints:
+    """Each public method is an endpoint. All need acl:read, although every agent has the same templates."""
+
+    def __init__(self, acl: AclApi, settings: GatewaySettings) -> None:
+        self._acl = acl
+        self._settings = settings
+
+    async def list(self, request: Request) -> Answer:
+        await self._check(request)
+        return render_json(request, {name: _record(name) for name in TEMPLATES}, self._settings)
+
+    async def get(self, request: Request) -> Answer:
+        await self._check(request)
+        return render_json(request, _record(_known(request.tail)), self._settings)
+
+    async def preview(self, request: Request) -> Answer:
+        """Shows the policy that the template makes for the variables in the body."""
+        await self._check(request)
+        template = _known(request.tail)
+        name = decode_body(request.body, VariablesBody, DECODING).name if request.body.strip() else ""
+        try:
+            rules = render(template, name)
+        except BadRequest as error:
+            raise HttpError(400, f"Bad request: {error}") from None
+        policy = Policy("", f"{template} {name}".rstrip(), f"made from the templated policy {template}", rules)
+        return render_json(request, acl_record(policy), self._settings)
+
+    async def _check(self, request: Request) -> None:
+        _, (verdict,) = await self._acl.explain([Question(Resource.ACL, Level.READ)])
+        if not verdict.allowed:
+            raise PermissionDenied("Permission denied")
+
+
+def _known(name: str) -> str:
+    if name not in TEMPLATES:
+        raise HttpError(400, f"Bad request: Invalid templated policy Name: {name}")
+    return name
+
+
+def _record(name: str) -> TemplateRecord:
+    return TemplateRecord(name, NAMED if VARIABLE in TEMPLATES[name] else "", TEMPLATES[name])

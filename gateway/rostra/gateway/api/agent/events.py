@@ -1,0 +1,99 @@
+"""``/v1/event``: user events. https://developer.hashicorp.com/consul/api-docs/event"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import uuid
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct, field
+
+from rostra.common.model.events import Event, encode_event
+from rostra.errors import BadRequest
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.upstreams import EventsApi, EventSender
+from rostra.gateway.http.answer import Answer, HttpError
+from rostra.gateway.http.render import render_json
+from rostra.gateway.http.request import Request, read_options
+from rostra.gateway.reads.reads import QuerySlots
+from rostra.gateway.settings import GatewaySettings
+
+LISTED: Final = 256
+"""Most events in an answer: as many as an agent remembers."""
+NO_EVENTS: Final = 1
+"""The index of an empty list."""
+
+
+class EventRecord(Struct, rename="pascal"):
+    """A user event."""
+
+    id: str = field(name="ID")
+    name: str
+    payload: bytes | None
+    node_filter: str
+    service_filter: str
+    tag_filter: str
+    version: int
+    l_time: int = field(name="LTime")
+
+
+class EventEndpoints:
+    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries."""
+
+    def __init__(self, events: EventsApi, sender: EventSender, query_slots: QuerySlots, settings: GatewaySettings) -> None:
+        self._events = events
+        self._sender = sender
+        self._query_slots = query_slots
+        self._settings = settings
+
+    async def fire(self, request: Request) -> Answer:
+        """The answer has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
+        if not request.tail:
+            raise HttpError(400, "Missing name")
+        node, service, tag = (request.parameters.get(name) for name in ("node", "service", "tag"))
+        event = Event(str(uuid.uuid4()), request.tail, request.body, node, service, tag)
+        try:
+            encode_event(event)  # refuses a large payload here, because a message to the servers is limited too
+            await self._sender.fire_event(event, other_datacenter(request.parameters.get("dc"), self._settings.datacenter))
+        except BadRequest as error:
+            if error.field == "payload":
+                raise HttpError(500, f'1 error occurred:\n\t* error broadcasting event to segment "": {error}\n\n') from None
+            raise HttpError(500, str(error)) from None
+        return render_json(request, _record(event), self._settings)
+
+    async def list(self, request: Request) -> Answer:
+        """Blocks while the newest event is the one that ``index`` stands for."""
+        settings, name = self._settings, request.parameters.get("name")
+        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+        async with contextlib.aclosing(self._events.watch_events(name)) as arriving:
+            events = await anext(arriving)
+            if options.index == index_of(events):
+                with self._query_slots, contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(options.wait_s):
+                        events = [*events, *await anext(arriving)][-LISTED:]
+        answer = render_json(request, [_record(event) for event in events], settings)
+        return Answer(answer.status, (*answer.headers, (b"X-Consul-Index", b"%d" % index_of(events))), answer.body)
+
+
+def index_of(events: Sequence[Event]) -> int:
+    """Consul's index of a list: the two halves of the newest event's ID, combined with exclusive or. It does not grow with time. Never 0,
+    which would turn the next blocking query into a plain one."""
+    if not events:
+        return NO_EVENTS
+    number = int(events[-1].id.replace("-", ""), 16)
+    return (number >> 64) ^ (number & (1 << 64) - 1) or NO_EVENTS
+
+
+def _record(event: Event) -> EventRecord:
+    return EventRecord(
+        id=event.id,
+        name=event.name,
+        payload=event.payload or None,
+        node_filter=event.node_filter,
+        service_filter=event.service_filter,
+        tag_filter=event.tag_filter,
+        version=event.version,
+        l_time=event.ltime,
+    )

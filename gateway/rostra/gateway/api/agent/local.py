@@ -1,0 +1,233 @@
+"""The services and checks of this node in ``/v1/agent``. https://developer.hashicorp.com/consul/api-docs/agent/service and …/check"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import random
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+import msgspec
+
+from rostra.common.filters import CHECK, SERVICE, compile_filter
+from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.errors import NotFound
+from rostra.gateway.api.base.upstreams import AgentApi
+from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
+from rostra.gateway.api.discovery.records import (
+    AgentHealthCheckRecord,
+    AgentServiceRecord,
+    agent_check_record,
+    agent_health_check_record,
+    agent_service_record,
+)
+from rostra.gateway.api.discovery.registrations import agent_service, check_status, local_check
+from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError
+from rostra.gateway.http.bodies import decode_body
+from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.http.render import render_encoded, render_json
+from rostra.gateway.http.request import Request, prefers_text, read_options, required_flag
+from rostra.gateway.reads.reads import JITTER_FRACTION, QuerySlots
+from rostra.gateway.settings import GatewaySettings
+
+HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
+"""Aggregated status to HTTP status, from best to worst."""
+
+_MAINTENANCE: Final = ("_node_maintenance", "_service_maintenance:")
+
+
+class HealthRecord(msgspec.Struct, rename="pascal"):
+    """``/v1/agent/health/service/…``."""
+
+    aggregated_status: str
+    service: AgentServiceRecord | None
+    checks: list[AgentHealthCheckRecord] | None
+
+
+class LocalEndpoints:
+    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries."""
+
+    def __init__(self, agent: AgentApi, query_slots: QuerySlots, settings: GatewaySettings) -> None:
+        self._agent = agent
+        self._query_slots = query_slots
+        self._settings = settings
+
+    async def services(self, request: Request) -> Answer:
+        text = request.parameters.get("filter")
+        wanted = compile_filter(text, SERVICE) if text else None
+        services = await self._agent.list_services()
+        shown = (agent_service_record(service, self._settings.datacenter) for service in services if wanted is None or wanted(service))
+        return await self._by_id(request, ((record.id, record) for record in shown))
+
+    async def checks(self, request: Request) -> Answer:
+        text = request.parameters.get("filter")
+        wanted = compile_filter(text, CHECK) if text else None
+        checks = await self._agent.list_checks()
+        shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
+        return await self._by_id(request, ((record.check_id, record) for record in shown))
+
+    async def _by_id(self, request: Request, records: Iterable[tuple[str, msgspec.Struct]]) -> Answer:
+        """A JSON object of records by ID. It is made in slices, because an agent may have thousands."""
+        encoded = [encode_json(name) + b":" + encode_json(record) async for name, record in in_slices(records, await begin_request())]
+        return render_encoded(request, b"{" + b",".join(encoded) + b"}", self._settings)
+
+    async def service(self, request: Request) -> Answer:
+        """Blocks until the hash of the service differs from the given one
+        (https://developer.hashicorp.com/consul/api-docs/features/blocking#hash-based-blocking-queries)."""
+        known = request.parameters.get("hash")
+        settings = self._settings
+        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+        service = next(iter(await self._agent.list_services(service_id=request.tail) if request.tail else ()), None)
+        if service is None:
+            raise _unknown(request.tail)
+        record = self._shown(service)
+        if record.content_hash == known:
+            with self._query_slots:
+                record = await self._wait_for_change(service, known, options.wait_s * (1 + random.random() * JITTER_FRACTION))
+        answer = render_json(request, record, settings)
+        return Answer(200, (*answer.headers, (b"X-Consul-Contenthash", str(record.content_hash).encode())), answer.body)
+
+    async def _wait_for_change(self, service: Service, known: str, wait_s: float) -> AgentServiceRecord:
+        """The service as soon as its hash differs from ``known``, or at the end of ``wait_s``."""
+        loop = asyncio.get_running_loop()
+        end = loop.time() + wait_s
+        while (record := self._shown(service)).content_hash == known and (left_s := end - loop.time()) > 0:
+            try:
+                service = await self._agent.wait_for_service(service, left_s)
+            except NotFound:
+                raise _unknown(service.id) from None
+        return record
+
+    def _shown(self, service: Service) -> AgentServiceRecord:
+        record = agent_service_record(service, self._settings.datacenter)
+        record.content_hash = content_hash(record)
+        return record
+
+    async def health_by_id(self, request: Request) -> Answer:
+        """The HTTP status 200, 429 or 503 shows the health. With ``format=text`` or ``Accept: text/plain`` the body is one word."""
+        if not request.tail:
+            raise HttpError(400, "Bad request: Missing serviceID")
+        found = await self._health(await self._agent.list_services(service_id=request.tail))
+        if not found:
+            return self._health_answer(request, HealthRecord("critical", None, None), 404, f"ServiceId {request.tail} not found")
+        status = found[0].aggregated_status
+        return self._health_answer(request, found[0], HEALTH_CODES[status], status)
+
+    async def health_by_name(self, request: Request) -> Answer:
+        """The services with this name. The HTTP status is that of the worst."""
+        if not request.tail:
+            raise HttpError(400, "Bad request: Missing service Name")
+        found = await self._health(await self._agent.list_services(name=request.tail))
+        if not found:
+            return self._health_answer(request, [], 404, f"ServiceName {request.tail} Not Found")
+        worst = max((health.aggregated_status for health in found), key=list(HEALTH_CODES).index)
+        return self._health_answer(request, found, HEALTH_CODES[worst], worst)
+
+    async def _health(self, services: Sequence[Service]) -> list[HealthRecord]:
+        """The services, each with its own checks and those of the node."""
+        checks = await self._agent.list_checks(concerning=[service.id for service in services]) if services else ()
+        by_service: dict[str, list[Check]] = {}
+        for check in checks:
+            by_service.setdefault(check.service_id, []).append(check)
+        found = []
+        for service in services:
+            concerned = sorted(by_service.get(service.id, []) + by_service.get("", []), key=lambda check: check.check_id)
+            checks_shown = [agent_health_check_record(check) for check in concerned]
+            found.append(HealthRecord(aggregated(concerned), agent_service_record(service, self._settings.datacenter), checks_shown))
+        return found
+
+    def _health_answer(self, request: Request, value: object, code: int, reason: str) -> Answer:
+        headers = ((b"X-Consul-Reason", reason.encode("latin-1", "replace")),)
+        if request.parameters.get("format") == "text" or prefers_text(request.headers):
+            return Answer(code, ((b"Content-Type", b"text/plain"), VARY, *headers), reason.encode())
+        answer = render_json(request, value, self._settings, status=code)
+        return Answer(code, (*answer.headers, *headers), answer.body)
+
+    async def register_service(self, request: Request) -> Answer:
+        body = decode_body(request.body, AgentServiceBody)
+        service, checks = agent_service(body)
+        # Only these two values remove checks, as in 1.8.7. Any other text must not remove any.
+        replace = request.parameters.get("replace-existing-checks", "false") in ("", "true")
+        await self._agent.register_service(service, checks, replace_existing_checks=replace, token=body.token)
+        return DONE
+
+    async def deregister_service(self, request: Request) -> Answer:
+        """Answers 200 also for an unknown service, as in 1.8.7."""
+        if not request.tail:
+            raise HttpError(400, "ServiceID missing")
+        try:
+            await self._agent.deregister_service(request.tail)
+        except NotFound:
+            return DONE
+        return DONE
+
+    async def service_maintenance(self, request: Request) -> Answer:
+        if not request.tail:
+            raise HttpError(400, "Missing service ID")
+        enable = required_flag(request.parameters, "enable")
+        try:
+            await self._agent.set_maintenance(enable, request.parameters.get("reason"), request.tail)
+        except NotFound:
+            raise HttpError(404, f'No service registered with ID "{request.tail}"') from None
+        return DONE
+
+    async def register_check(self, request: Request) -> Answer:
+        body = decode_body(request.body, AgentCheckBody)
+        if not body.name:
+            raise HttpError(400, "Missing check name")
+        try:
+            await self._agent.register_check(local_check(body, "Bad check status"), token=body.token)
+        except NotFound:
+            raise HttpError(400, f'ServiceID "{body.service_id}" does not exist') from None
+        return DONE
+
+    async def deregister_check(self, request: Request) -> Answer:
+        """Answers 200 also for an unknown check, as in 1.8.7."""
+        if not request.tail:
+            raise HttpError(400, "CheckID missing")
+        try:
+            await self._agent.deregister_check(request.tail)
+        except NotFound:
+            return DONE
+        return DONE
+
+    async def check_pass(self, request: Request) -> Answer:
+        return await self._update(request.tail, HealthStatus.PASSING, request.parameters.get("note"))
+
+    async def check_warn(self, request: Request) -> Answer:
+        return await self._update(request.tail, HealthStatus.WARNING, request.parameters.get("note"))
+
+    async def check_fail(self, request: Request) -> Answer:
+        return await self._update(request.tail, HealthStatus.CRITICAL, request.parameters.get("note"))
+
+    async def check_update(self, request: Request) -> Answer:
+        body = decode_body(request.body, TtlBody)
+        return await self._update(request.tail, check_status(body.status), body.output)
+
+    async def _update(self, check_id: str, status: HealthStatus, output: str) -> Answer:
+        """Updates a TTL check. An unknown check gives 500, as in Consul, because client libraries treat 404 as an empty answer and report
+        no error."""
+        try:
+            await self._agent.update_ttl(check_id, status, output)
+        except NotFound:
+            raise HttpError(500, f'CheckID "{check_id}" does not have associated TTL') from None
+        return DONE
+
+
+def aggregated(checks: Sequence[Check]) -> str:
+    """The worst status of the checks. Maintenance is worse than critical."""
+    if any(check.check_id.startswith(_MAINTENANCE) for check in checks):
+        return "maintenance"
+    worst = max((check.status for check in checks), key=lambda status: status.severity, default=HealthStatus.PASSING)
+    return worst.value
+
+
+def _unknown(service_id: str) -> HttpError:
+    return HttpError(404, f"unknown service ID: {service_id}")
+
+
+def content_hash(record: AgentServiceRecord) -> str:
+    """A hash of the record. It is the same on every agent with the same service."""
+    return hashlib.blake2b(encode_json(record), digest_size=8).hexdigest()

@@ -1,0 +1,19 @@
+"""Consul's status for writes that the catalog refuses."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable
+from typing import TypeVar
+
+from rostra.errors import BadRequest, Conflict
+from rostra.gateway.http.answer import HttpError
+
+T = TypeVar("T")
+
+
+async def refused_as_in_consul(work: Awaitable[T]) -> T:
+    """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
+    try:
+        return await work
+    except (BadRequest, Conflict) as error:
+        raise HttpError(500, str(error)) from error

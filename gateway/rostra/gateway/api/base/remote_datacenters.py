@@ -1,0 +1,73 @@
+"""``?dc=``: reads and writes of another datacenter, through views of it (https://developer.hashicorp.com/consul/api-docs/features).
+
+Requests for another datacenter go through the servers of this one, which forward them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+from rostra.common.model.consistency import Contact
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.views.callers import Callers
+from rostra.common.views.reader import BarrierReader, Writer
+from rostra.errors import NoPath
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.reads.reads import contact_headers
+
+
+class DatacenterViews(BarrierReader, Writer, Protocol):
+    """Reads and writes of one datacenter. ``callers`` knows what a token may see there."""
+
+    @property
+    def callers(self) -> Callers: ...
+
+
+class Datacenters(Protocol):
+    """Access to the other datacenters."""
+
+    def reach(self, datacenter: str) -> DatacenterViews:
+        """Returns the views of a datacenter. Raises ``NoPath``."""
+        ...
+
+    def servers(self, datacenter: str) -> Sequence[str]:
+        """``HOST:PORT`` of each server. Raises ``NoPath``."""
+        ...
+
+    async def coordinates(self, datacenter: str) -> Mapping[str, Coordinate]:
+        """Network coordinates of the nodes, by node name. Raises ``NoPath``."""
+        ...
+
+    async def list(self) -> Sequence[str]:
+        """Names of all datacenters including this one, nearest first."""
+        ...
+
+
+class SingleDatacenter:
+    """``Datacenters`` of a cluster that has only one."""
+
+    def __init__(self, own: str) -> None:
+        self._own = own
+
+    def reach(self, datacenter: str) -> DatacenterViews:
+        raise NoPath
+
+    def servers(self, datacenter: str) -> Sequence[str]:
+        raise NoPath
+
+    async def coordinates(self, datacenter: str) -> Mapping[str, Coordinate]:
+        raise NoPath
+
+    async def list(self) -> Sequence[str]:
+        return [self._own]
+
+
+def other_datacenter(name: str, own: str) -> str:
+    """``name`` in lower case, or an empty string if it is ``own``."""
+    name = name.lower()
+    return name if name != own.lower() else ""
+
+
+def no_path() -> HttpError:
+    return HttpError(500, "No path to datacenter", contact_headers(1, Contact()))

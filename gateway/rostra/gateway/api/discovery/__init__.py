@@ -1,0 +1,10 @@
+"""``/v1/catalog`` and ``/v1/health``.
+
+``catalog``      the reads: from a request to a prepared read; ``all_datacenters`` has the same for ``?dc=``
+``lookups``      selects and orders the records of an answer
+``fragments``    the JSON of one record, kept by its view
+``records``      the JSON objects, in Consul's order and spelling; with ``check_fields``, the fields that checks have everywhere
+``writes``       ``/v1/catalog/register`` and ``deregister``
+``payloads``     the bodies, in Consul's spelling; ``registrations`` converts them to domain values
+``datacenters``  ``/v1/catalog/datacenters``
+"""

@@ -1,0 +1,131 @@
+"""The reads of ``/v1/catalog`` and ``/v1/health``: each parses a request and chooses its lookup.
+
+https://developer.hashicorp.com/consul/api-docs/catalog and …/health
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema, compile_filter, schemas_of
+from rostra.common.model.catalog import ServiceSummary
+from rostra.common.model.topics import SERVICES
+from rostra.common.views.reader import Reading
+from rostra.errors import BadRequest
+from rostra.gateway.api.discovery import lookups
+from rostra.gateway.api.discovery.fragments import Fragments
+from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.compression import accepts_gzip
+from rostra.gateway.http.render import is_pretty, required
+from rostra.gateway.http.request import ReadOptions, Request, check_namespace, check_partition, is_passing_only, node_meta, read_options
+from rostra.gateway.reads.lookup import Lookup, Match
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.settings import GatewaySettings
+
+MANY_SERVICES: Final = 2048
+"""Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of
+the tags of each service."""
+
+
+class CatalogReads:
+    """The endpoints. Those that return a ``Read`` depend only on the request."""
+
+    def __init__(self, reads: Reads, settings: GatewaySettings) -> None:
+        self._reads = reads
+        self._settings = settings
+        self._fragments = Fragments(settings.datacenter)
+        self._schemas = schemas_of(settings.datacenter)
+
+    def nodes(self, request: Request) -> Read:
+        options = self.options(request, namespaced=False)
+        return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
+
+    async def services(self, request: Request) -> Answer:
+        """With ``node-meta`` or a filter on more than names, this takes two reads: the names of the services, then their instances."""
+        options, meta, text = self.options(request), node_meta(request.parameters), request.parameters.get("filter")
+        whole = self.services_read(request)
+        if whole is not None:
+            return await self._reads.answer(whole)
+        match = compile_filter(text, self._schemas.catalog_service) if text else None
+        listed = request.rights.see((SERVICES,))
+        while True:
+            names = service_names(await self._reads.reader.read(listed, options.consistency))
+            if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
+                return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
+            read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
+            answer = await self._reads.answer(read)
+            now = self._reads.reader.peek(listed)
+            if not options.index or now is None or service_names(now) == names:
+                return answer
+
+    def services_read(self, request: Request) -> Read | None:
+        """The same as a single read; None if it takes two."""
+        text = request.parameters.get("filter")
+        if request.parameters.all("node-meta") or (text and not understands(text, SERVICE_NAME)):
+            return None
+        return self.prepare(request, self.options(request), lookups.services(), SERVICE_NAME, cacheable=True)
+
+    def service(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "service name")
+        tags, meta = tuple(request.parameters.all("tag")), node_meta(request.parameters)
+        lookup = lookups.service(self._fragments, name, tags, meta)
+        return self.prepare(request, options, lookup, self._schemas.catalog_service, cacheable=True)
+
+    def node(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "node name")
+        return self.prepare(request, options, lookups.node_services(self._fragments, name, as_list=False), SERVICE)
+
+    def node_services(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "node name")
+        return self.prepare(request, options, lookups.node_services(self._fragments, name, as_list=True), SERVICE)
+
+    def health_node(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "node name")
+        return self.prepare(request, options, lookups.node_checks(name), CHECK)
+
+    def health_checks(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "service name")
+        return self.prepare(request, options, lookups.service_checks(name, node_meta(request.parameters)), CHECK)
+
+    def health_service(self, request: Request) -> Read:
+        options, name = self.options(request), required(request.tail, "service name")
+        tags, meta, passing = tuple(request.parameters.all("tag")), node_meta(request.parameters), is_passing_only(request.parameters)
+        lookup = lookups.health_service(self._fragments, name, tags, meta, passing=passing)
+        return self.prepare(request, options, lookup, self._schemas.instance, cacheable=True)
+
+    def health_state(self, request: Request) -> Read:
+        options, state = self.options(request), required(request.tail, "check state")
+        return self.prepare(request, options, lookups.state_checks(state, node_meta(request.parameters)), CHECK)
+
+    def options(self, request: Request, *, namespaced: bool = True) -> ReadOptions:
+        settings = self._settings
+        check_partition(request)
+        if namespaced:
+            check_namespace(request)
+        return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+
+    def prepare(self, request: Request, options: ReadOptions, lookup: Lookup, schema: Schema | None, *, cacheable: bool = False) -> Read:
+        """Prepares the read. ``schema`` has the fields for the filter; None if the lookup itself applies the filter."""
+        text = request.parameters.get("filter")
+        match: tuple[str, Match] | None = (text, compile_filter(text, schema)) if text and schema is not None else None
+        near = request.parameters.get("near") if lookup.nearness else ""
+        gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
+        pretty = is_pretty(request, self._settings)
+        return self._reads.prepare(
+            lookup, options, match=match, pretty=pretty, cacheable=cacheable, near=near, gzip=gzip, rights=request.rights
+        )
+
+
+def understands(text: str, schema: Schema) -> bool:
+    """Whether the filter uses only fields of ``schema``."""
+    try:
+        compile_filter(text, schema)
+    except BadRequest:
+        return False
+    return True
+
+
+def service_names(reading: Reading) -> list[str]:
+    """The names in a reading of ``SERVICES``."""
+    return [value.name for value in reading.views[0].values() if isinstance(value, ServiceSummary)]

@@ -1,0 +1,219 @@
+"""The bodies of writes, in Consul's spelling.
+
+https://developer.hashicorp.com/consul/api-docs/catalog#register-entity, …/agent/service#register-service, …/agent/check#register-check
+
+Clients send the fields of their own Consul version, and some programs send back what a read returned. ``Body`` describes the fields that
+are accepted without effect.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, ClassVar, Final, TypeAlias
+
+from msgspec import Meta, field
+
+from rostra.common.model.list_limits import MAX_LOCAL_CHECKS
+from rostra.gateway.api.discovery.check_fields import with_all_kinds
+from rostra.gateway.http.bodies import Body
+
+Port = Annotated[int, Meta(ge=0, le=65535)]
+Count = Annotated[int, Meta(ge=0, le=2**31)]
+Duration: TypeAlias = str | int | float
+"""Text with units, or a number of nanoseconds."""
+
+ONE_PLACE: Final = {
+    "namespace": 'there is one namespace, "default"',
+    "partition": 'there is one partition, "default"',
+    "peername": "clusters are not peered",
+}
+_NO_LOCALITY: Final = {"locality": "use node metadata instead"}
+_NO_EXPOSED_PORT: Final = {"exposedport": "no proxy exposes checks"}
+_OF_INDEXES: Final = frozenset({"createindex", "modifyindex"})
+_OF_REQUEST: Final = frozenset({"writerequest"})
+
+
+class AddressBody(Body):
+    """A tagged address."""
+
+    address: str = ""
+    port: Port = 0
+
+
+class WeightsBody(Body):
+    """DNS weights."""
+
+    passing: int = 1
+    warning: int = 1
+
+
+@with_all_kinds
+class DefinitionBody(Body, forbid_unknown_fields=False):
+    """The definition of a check, as the catalog keeps it. Unknown fields are ignored here, as in Consul."""
+
+    method: str = ""
+    header: dict[str, list[str]] = {}
+    body: str = ""
+    disable_redirects: bool = False
+    tls_server_name: str = field(name="TLSServerName", default="")
+    tls_skip_verify: bool = field(name="TLSSkipVerify", default=False)
+    grpc_use_tls: bool = field(name="GRPCUseTLS", default=False)
+    script_args: list[str] = []
+    shell: str = ""
+    output_max_size: Count = 0
+    ttl: Duration = field(name="TTL", default="")
+    interval: Duration = ""
+    interval_duration: Duration = ""
+    timeout: Duration = ""
+    timeout_duration: Duration = ""
+    deregister_critical_service_after: Duration = ""
+    deregister_critical_service_after_duration: Duration = ""
+
+
+class CatalogCheckBody(Body):
+    """A check in a catalog registration."""
+
+    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT
+    ignored: ClassVar = _OF_INDEXES
+
+    node: str = ""
+    check_id: str = field(name="CheckID", default="")
+    name: str = ""
+    status: str = ""
+    notes: str = ""
+    output: str = ""
+    service_id: str = field(name="ServiceID", default="")
+    service_name: str = ""
+    service_tags: list[str] = []
+    type: str = ""
+    interval: Duration = ""
+    timeout: Duration = ""
+    definition: DefinitionBody = field(default_factory=DefinitionBody)
+
+
+class CatalogServiceBody(Body):
+    """A service in a catalog registration. The fields of the service mesh are accepted without effect."""
+
+    unserved: ClassVar = ONE_PLACE | _NO_LOCALITY | {"ports": 'a service has one port, "Port"'}
+    ignored: ClassVar = _OF_INDEXES | {"contenthash", "datacenter"}
+
+    kind: str = ""
+    id: str = field(name="ID", default="")
+    service: str = ""
+    tags: list[str] = []
+    address: str = ""
+    tagged_addresses: dict[str, AddressBody] = {}
+    meta: dict[str, str] = {}
+    port: Port = 0
+    socket_path: str = ""
+    weights: WeightsBody | None = None
+    enable_tag_override: bool = False
+    proxy: dict[str, Any] = {}
+    connect: dict[str, Any] = {}
+    locally_registered_as_sidecar: bool = False
+
+
+class RegisterBody(Body):
+    """``PUT /v1/catalog/register``."""
+
+    aliases: ClassVar = {"meta": "nodemeta"}
+    unserved: ClassVar = ONE_PLACE | _NO_LOCALITY
+    ignored: ClassVar = _OF_INDEXES | _OF_REQUEST
+
+    id: str = field(name="ID", default="")
+    node: str = ""
+    address: str = ""
+    datacenter: str = ""
+    tagged_addresses: dict[str, str] = {}
+    node_meta: dict[str, str] = {}
+    service: CatalogServiceBody | None = None
+    check: CatalogCheckBody | None = None
+    checks: list[CatalogCheckBody] = []
+    skip_node_update: bool = False
+    token: str = ""
+
+
+class DeregisterBody(Body):
+    """``PUT /v1/catalog/deregister``."""
+
+    unserved: ClassVar = ONE_PLACE
+    ignored: ClassVar = _OF_REQUEST
+
+    node: str = ""
+    address: str = ""
+    datacenter: str = ""
+    service_id: str = field(name="ServiceID", default="")
+    check_id: str = field(name="CheckID", default="")
+    token: str = ""
+
+
+@with_all_kinds
+class AgentCheckBody(Body):
+    """A check for this agent to run: ``PUT /v1/agent/check/register``, and the checks of a service."""
+
+    unserved: ClassVar = ONE_PLACE | _NO_EXPOSED_PORT | {"script": 'give a script as a list, "Args"'}
+    ignored: ClassVar = _OF_INDEXES | {"node", "output", "servicename", "servicetags", "type"}
+
+    id: str = field(name="ID", default="")
+    check_id: str = field(name="CheckID", default="")
+    name: str = ""
+    notes: str = ""
+    service_id: str = field(name="ServiceID", default="")
+    status: str = ""
+    token: str = ""
+    args: list[str] = []
+    script_args: list[str] = []
+    shell: str = ""
+    method: str = ""
+    header: dict[str, list[str]] = {}
+    body: str = ""
+    disable_redirects: bool = False
+    tls_server_name: str = field(name="TLSServerName", default="")
+    tls_skip_verify: bool = field(name="TLSSkipVerify", default=False)
+    tcp_use_tls: bool = field(name="TCPUseTLS", default=False)
+    grpc_use_tls: bool = field(name="GRPCUseTLS", default=False)
+    h2ping_use_tls: bool = field(name="H2PingUseTLS", default=True)
+    ttl: Duration = field(name="TTL", default="")
+    interval: Duration = ""
+    timeout: Duration = ""
+    deregister_critical_service_after: Duration = ""
+    success_before_passing: Count = 0
+    failures_before_critical: Count = 0
+    failures_before_warning: Count = 0
+    output_max_size: Count = 0
+    definition: DefinitionBody = field(default_factory=DefinitionBody)
+    """Reads show the definition under this name, so a program may send it back here."""
+
+
+class AgentServiceBody(Body):
+    """``PUT /v1/agent/service/register``. The fields of the service mesh are accepted without effect."""
+
+    aliases: ClassVar = {"service": "name", "serviceweights": "weights"}
+    unserved: ClassVar = CatalogServiceBody.unserved
+    ignored: ClassVar = CatalogServiceBody.ignored
+    max_items: ClassVar = {"checks": MAX_LOCAL_CHECKS}
+
+    kind: str = ""
+    id: str = field(name="ID", default="")
+    name: str = ""
+    tags: list[str] = []
+    address: str = ""
+    tagged_addresses: dict[str, AddressBody] = {}
+    meta: dict[str, str] = {}
+    port: Port = 0
+    socket_path: str = ""
+    check: AgentCheckBody | None = None
+    checks: list[AgentCheckBody] = []
+    weights: WeightsBody | None = None
+    token: str = ""
+    enable_tag_override: bool = False
+    proxy: dict[str, Any] | None = None
+    connect: dict[str, Any] | None = None
+
+
+class TtlBody(Body):
+    """``PUT /v1/agent/check/update/ID``."""
+
+    unserved: ClassVar = ONE_PLACE
+
+    status: str = ""
+    output: str = ""

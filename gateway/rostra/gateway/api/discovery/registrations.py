@@ -1,0 +1,237 @@
+"""Converts the bodies of writes to domain values."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.catalog import (
+    NO_DEFINITION,
+    Check,
+    CheckDefinition,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+    ServiceAddress,
+    Weights,
+)
+from rostra.common.model.rules import MAX_DURATION_S, MAX_WEIGHT, check_service_meta
+from rostra.common.role_clients.agent import LocalCheck
+from rostra.gateway.api.discovery.check_fields import copier
+from rostra.gateway.api.discovery.payloads import (
+    AddressBody,
+    AgentCheckBody,
+    AgentServiceBody,
+    CatalogCheckBody,
+    CatalogServiceBody,
+    DefinitionBody,
+    DeregisterBody,
+    Duration,
+    RegisterBody,
+    WeightsBody,
+)
+from rostra.gateway.http.answer import HttpError
+
+SHORTEST_S: Final = 0.001
+"""Durations are kept in milliseconds, so this is the shortest."""
+_UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")  # Go takes both letters mu
+_NUMBER: Final = r"(?:\d+\.?\d*|\.\d+)"
+_UNREAD_UNIT: Final = re.compile(rf"[-+]?(?:{_NUMBER}(?:{'|'.join(_UNITS)}))*{_NUMBER}([^\d.]*)")
+_NO_DEFINITION_BODY: Final = DefinitionBody()
+BAD_STATUS: Final = "Status for checks must 'passing', 'warning', 'critical'"
+"""Consul's text for a check that is registered with its service."""
+
+_from_agent_check = copier(AgentCheckBody, CheckDefinition)
+_from_definition = copier(DefinitionBody, CheckDefinition)
+
+
+def registration(body: RegisterBody) -> Registration:
+    """The command for ``PUT /v1/catalog/register``. The catalog validates it, so that the same rules apply to every interface."""
+    node = Node(body.node, body.address, body.id, body.tagged_addresses, body.node_meta)
+    checks = ([body.check] if body.check else []) + body.checks
+    service = catalog_service(body.service) if body.service else None
+    return Registration(node, body.skip_node_update, service, tuple(catalog_check(check, body.node) for check in checks))
+
+
+def deregistration(body: DeregisterBody) -> Deregistration:
+    """The command for ``PUT /v1/catalog/deregister``."""
+    return Deregistration(body.node, body.service_id, body.check_id)
+
+
+def catalog_service(body: CatalogServiceBody) -> Service:
+    return Service(
+        id=body.id or body.service,
+        name=body.service,
+        kind=body.kind,
+        tags=tuple(body.tags),
+        address=body.address,
+        tagged_addresses=_addresses(body.tagged_addresses),
+        meta=body.meta,
+        port=body.port,
+        socket_path=body.socket_path,
+        weights=_catalog_weights(body.weights),
+        enable_tag_override=body.enable_tag_override,
+    )
+
+
+def catalog_check(body: CatalogCheckBody, node: str) -> Check:
+    """A check of a catalog registration. Without a status it is critical. Newer Consul versions show interval and timeout outside the
+    definition too, so both places are accepted."""
+    definition = _catalog_definition(body.definition)
+    if body.interval or body.timeout:
+        interval_s, timeout_s = _not_negative(body.interval), _not_negative(body.timeout)
+        definition = replace(definition, interval_s=definition.interval_s or interval_s, timeout_s=definition.timeout_s or timeout_s)
+    return Check(
+        node=body.node or node,
+        check_id=body.check_id or body.name,
+        name=body.name,
+        status=check_status(body.status) if body.status else HealthStatus.CRITICAL,
+        notes=body.notes,
+        output=body.output,
+        service_id=body.service_id,
+        type=body.type,
+        definition=definition,
+    )
+
+
+def agent_service(body: AgentServiceBody) -> tuple[Service, tuple[LocalCheck, ...]]:
+    """The service and checks for ``PUT /v1/agent/service/register``."""
+    if not body.name:
+        raise HttpError(400, "Missing service name")
+    check_service_meta(body.meta, "Invalid Service Meta")
+    service = Service(
+        id=body.id or body.name,
+        name=body.name,
+        kind=body.kind,
+        tags=tuple(body.tags),
+        address=body.address,
+        tagged_addresses=_addresses(body.tagged_addresses),
+        meta=body.meta,
+        port=body.port,
+        socket_path=body.socket_path,
+        weights=_weights(body.weights),
+        enable_tag_override=body.enable_tag_override,
+    )
+    # Clients without a check send an empty ``Check``, which is ignored. An empty item of ``Checks`` is an error.
+    single = [check for check in [local_check(body.check)] if check != LocalCheck()] if body.check else []
+    return service, (*single, *(local_check(check) for check in body.checks))
+
+
+def local_check(body: AgentCheckBody, refusal: str = BAD_STATUS) -> LocalCheck:
+    """A check for the agent to run. The agent validates the combination of fields. ``refusal`` is the error text for an unknown status."""
+    body = _with_shown(body)
+    status = _local_status(body.status, refusal) if body.status else HealthStatus.CRITICAL
+    same = dict(_from_agent_check(body))
+    definition = CheckDefinition(
+        **same,
+        header=_header(body.header),
+        h2ping_plaintext="h2ping" in same and not body.h2ping_use_tls,
+        ttl_s=_seconds(body.ttl),
+        args=tuple(body.args or body.script_args),
+        interval_s=_seconds(body.interval),
+        timeout_s=_not_negative(body.timeout),
+        deregister_critical_service_after_s=_not_negative(body.deregister_critical_service_after),
+    )
+    return LocalCheck(body.name, body.id or body.check_id, body.notes, status, definition, body.service_id)
+
+
+def _with_shown(body: AgentCheckBody) -> AgentCheckBody:
+    """The check, with missing fields taken from its ``Definition``, where reads show them."""
+    if body.definition == _NO_DEFINITION_BODY:
+        return body
+    shared = set(AgentCheckBody.__struct_fields__).intersection(DefinitionBody.__struct_fields__)
+    return replace(body, **{name: getattr(body, name) or getattr(body.definition, name) for name in shared})
+
+
+def check_status(text: str) -> HealthStatus:
+    """The status with this name. Raises 400 with Consul's text for an unknown one."""
+    try:
+        return HealthStatus(text)
+    except ValueError:
+        raise HttpError(400, f"Invalid check status: '{text}'") from None
+
+
+def _local_status(text: str, refusal: str) -> HealthStatus:
+    try:
+        return HealthStatus(text)
+    except ValueError:
+        raise HttpError(400, refusal) from None
+
+
+def _catalog_definition(body: DefinitionBody) -> CheckDefinition:
+    if body == _NO_DEFINITION_BODY:
+        return NO_DEFINITION
+    return CheckDefinition(
+        **dict(_from_definition(body)),
+        header=_header(body.header),
+        ttl_s=_not_negative(body.ttl),
+        args=tuple(body.script_args),
+        interval_s=_not_negative(body.interval or body.interval_duration),
+        timeout_s=_not_negative(body.timeout or body.timeout_duration),
+        deregister_critical_service_after_s=_not_negative(
+            body.deregister_critical_service_after or body.deregister_critical_service_after_duration
+        ),
+    )
+
+
+def _header(header: dict[str, list[str]]) -> dict[str, tuple[str, ...]]:
+    return {name: tuple(values) for name, values in header.items()}
+
+
+def _addresses(bodies: dict[str, AddressBody]) -> dict[str, ServiceAddress]:
+    return {tag: ServiceAddress(body.address, body.port) for tag, body in bodies.items()}
+
+
+def _weights(body: WeightsBody | None) -> Weights:
+    """The weights for an agent. Raises 400 with Consul's text for invalid ones. Two zeros mean the default, because some clients send every
+    field."""
+    if body is None or body == WeightsBody(0, 0):
+        return Weights()
+    if body.passing < 1:
+        raise HttpError(400, "Invalid Weights: Passing must be greater than 0")
+    if body.warning < 0:
+        raise HttpError(400, "Invalid Weights: Warning must be greater or equal than 0")
+    if max(body.passing, body.warning) > MAX_WEIGHT:
+        raise HttpError(400, "Invalid Weights: DNS Weight must be between 0 and 65535")
+    return Weights(body.passing, body.warning)
+
+
+def _catalog_weights(body: WeightsBody | None) -> Weights:
+    """The weights for the catalog. It uses the default for weights that an agent would refuse, as in Consul."""
+    try:
+        return _weights(body)
+    except HttpError:
+        return Weights()
+
+
+def _not_negative(given: Duration) -> float:
+    """A duration for a field that a negative value leaves unset."""
+    return max(0.0, _seconds(given))
+
+
+def _seconds(given: Duration) -> float:
+    """Seconds of a duration, which is given as text or as a number of nanoseconds. Consul accepts any length. Here a duration below one
+    millisecond counts as one millisecond, and one above ten years as ten years."""
+    if not given:
+        return 0.0
+    if isinstance(given, str):
+        try:
+            seconds = parse_duration(given)
+        except ValueError:
+            raise HttpError(400, f"Request decode failed: time: {duration_problem(given)}") from None
+    else:
+        seconds = max(-1, min(given, 2**63)) / 1e9
+    return min(max(seconds, SHORTEST_S), MAX_DURATION_S) if seconds > 0 else seconds
+
+
+def duration_problem(given: str) -> str:
+    """Consul's text for an invalid duration."""
+    found = _UNREAD_UNIT.match(given)
+    if found is None or found[1] in _UNITS:
+        return f'invalid duration "{given}"'
+    return f'unknown unit "{found[1]}" in duration "{given}"' if found[1] else f'missing unit in duration "{given}"'

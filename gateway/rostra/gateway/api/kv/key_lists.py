@@ -1,0 +1,104 @@
+"""Lists of keys: ``?recurse`` and ``?keys`` (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
+
+A list may be long. It arrives in parts, and each is encoded and sent before the next, so that other requests are answered in between. A
+short list is a usual answer with its length.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from typing import Final
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import KeyValue
+from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.gateway.api.base.upstreams import KeyApi
+from rostra.gateway.api.kv.key_requests import key_of
+from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer
+from rostra.gateway.http.encoding import indent_json, join_list
+from rostra.gateway.http.request import Parameters, Request, parse_index
+from rostra.gateway.reads.key_values import key_json, key_name, list_answer, list_body
+from rostra.gateway.reads.reads import contact_headers
+
+PIECE_BYTES: Final = 64 * 1024
+PIECE_ITEMS: Final = 1024
+"""A piece, which is sent in one call, ends at the first of both limits."""
+MAX_PAGE: Final = 2**32 - 1
+
+
+async def list_keys(keys: KeyApi, request: Request, consistency: Consistency, datacenter: str, *, pretty: bool) -> Answer | StreamedAnswer:
+    """The answer to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has no such
+    parameters."""
+    parameters, prefix = request.parameters, key_of(request)
+    names_only = "keys" in parameters
+    time_slice = await begin_request()  # before the catalog begins, so that it does not run ahead of the encoding
+    found = await keys.list(
+        prefix,
+        consistency,
+        datacenter,
+        names_only=names_only,
+        separator=parameters.get("separator").encode() if names_only else b"",
+        after=parameters.get("start-after").encode(),
+        limit=_limit(parameters),
+    )
+    headers = contact_headers(max(1, found.index), found.contact)
+    pieces = _pieces(found.parts, time_slice, names_only=names_only)
+    nothing: list[bytes] = []
+    first, second = await anext(pieces, nothing), await anext(pieces, nothing)
+    if second:
+        return StreamedAnswer((JSON, VARY, *headers), _stream(first, second, pieces, pretty=pretty), has_end=True)
+    return list_answer(list_body(first) if first or prefix or not names_only else b"[]", pretty, headers)
+
+
+def _limit(parameters: Parameters) -> int:
+    """The largest number of items; 0 for no limit."""
+    text = parameters.get("limit")
+    limit = parse_index(text) if text else 0
+    if limit is None or limit > MAX_PAGE:
+        raise HttpError(400, "Invalid limit")
+    return limit
+
+
+async def _pieces(
+    parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
+) -> AsyncGenerator[list[bytes], None]:
+    """The encoded items in pieces."""
+    piece: list[bytes] = []
+    size, is_first = 0, True
+    try:
+        async for part in parts:
+            if not is_first and time_slice.is_over():
+                await time_slice.next()
+            is_first = False
+            for record in part:
+                item = key_name(record.key) if names_only else key_json(record)
+                piece.append(item)
+                size += len(item)
+                if size >= PIECE_BYTES or len(piece) >= PIECE_ITEMS:
+                    yield piece
+                    piece, size = [], 0
+        if piece:
+            yield piece
+    finally:
+        await parts.aclose()
+
+
+async def _stream(
+    first: list[bytes], second: list[bytes], others: AsyncGenerator[list[bytes], None], *, pretty: bool
+) -> AsyncIterator[bytes]:
+    """The JSON list of all items."""
+    try:
+        yield _inner(first, pretty=pretty, start=b"[")
+        yield _inner(second, pretty=pretty, start=b",")
+        async for piece in others:
+            yield _inner(piece, pretty=pretty, start=b",")
+        yield b"\n]\n" if pretty else b"]"
+    finally:
+        await others.aclose()
+
+
+def _inner(items: list[bytes], *, pretty: bool, start: bytes) -> bytes:
+    """The items without the brackets around the list, behind ``start``."""
+    if not pretty:
+        return start + b",".join(items)
+    return start + indent_json(join_list(items))[1:-3]

@@ -1,0 +1,133 @@
+"""Reads of keys and sessions from views, as pure functions: which topic an answer needs, and how it is made (see ``lookups``)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from rostra.common.model.keys import KeyValue, key_bytes
+from rostra.common.model.sessions import Session
+from rostra.common.model.topics import SESSIONS_TOPIC, Entry, key_topic, keys_topic
+from rostra.gateway.api.kv.session_records import session_json, sessions_answer
+from rostra.gateway.http.answer import Answer, Header
+from rostra.gateway.http.encoding import join_list
+from rostra.gateway.reads.key_values import cut_name, key_json, key_name, list_answer, list_body, raw_answer, raw_body
+from rostra.gateway.reads.lookup import Lookup, Row, Views
+
+
+def render_key(entry: Entry) -> bytes:
+    """A key of ``key:NAME`` or ``keys:PREFIX``."""
+    assert isinstance(entry.value, KeyValue)
+    return key_json(entry.value)
+
+
+def render_session(entry: Entry) -> bytes:
+    """A session of ``sessions``."""
+    assert isinstance(entry.value, Session)
+    return session_json(entry.value)
+
+
+def key(name: bytes, *, is_raw: bool) -> Lookup:
+    """``/v1/kv/NAME``."""
+
+    def rows(views: Views) -> Iterable[Row]:
+        for entry in views[0].entries():
+            assert isinstance(entry.value, KeyValue)
+            yield Row(entry.value, "", raw_body(entry.value) if is_raw else key_json(entry.value))
+
+    def shape(_views: Views, encoded: list[bytes]) -> bytes:
+        return b"".join(encoded) if is_raw else list_body(encoded)
+
+    return Lookup((key_topic(name),), ("key", is_raw), rows, shape, present=raw_answer if is_raw else list_answer)
+
+
+def key_tree(prefix: bytes) -> Lookup:
+    """``/v1/kv/PREFIX?recurse``."""
+    return Lookup(
+        (keys_topic(prefix),),
+        "tree",
+        _rows(render_key),
+        lambda _views, encoded: list_body(encoded),
+        lambda views: list_body(views[0].fragments(render_key)),
+        is_heavy=True,
+        present=list_answer,
+    )
+
+
+def key_names(prefix: bytes, separator: bytes) -> Lookup:
+    """``/v1/kv/PREFIX?keys``. Like in Consul, a query wakes when a value changes, although the answer does not show it. So the body begins
+    with the index of the view."""
+
+    def rows(views: Views) -> Iterable[Row]:
+        last = None
+        for entry in views[0].entries():
+            name = cut_name(key_bytes(entry.key), prefix, separator)
+            if name != last and entry.value is not None:  # the keys are in order, so equal names are neighbours
+                last = name
+                yield Row(entry.value, "", key_name(name))
+
+    def shape(views: Views, names: list[bytes]) -> bytes:
+        """Only the whole store may have an empty list; other prefixes without keys are 404."""
+        return b"%d\n" % views[0].index + (join_list(names) if names or not prefix else b"")
+
+    def present(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
+        return list_answer(body.partition(b"\n")[2], pretty, headers)
+
+    return Lookup((keys_topic(prefix),), ("names", separator), rows, shape, is_heavy=True, present=present)
+
+
+def either(first: Lookup, second: Lookup) -> Lookup:
+    """The answer of ``first`` while its topic has keys, else that of ``second``. Both are of one kind, and have one topic."""
+
+    def chosen(views: Views) -> tuple[Lookup, Views]:
+        return (first, views[:1]) if len(views[0]) else (second, views[1:])
+
+    def rows(views: Views) -> Iterable[Row]:
+        lookup, own = chosen(views)
+        return lookup.rows(own)
+
+    def shape(views: Views, encoded: list[bytes]) -> bytes:
+        lookup, own = chosen(views)
+        return lookup.shape(own, encoded)
+
+    return Lookup(first.topics + second.topics, first.key, rows, shape, is_heavy=first.is_heavy, present=first.present)
+
+
+def sessions() -> Lookup:
+    """``/v1/session/list``."""
+    return _sessions("list", lambda _: True)
+
+
+def node_sessions(node: str) -> Lookup:
+    """``/v1/session/node/NODE``. The case of the name does not matter."""
+    folded = node.lower()
+    return _sessions(("node", folded), lambda session: session.node.lower() == folded)
+
+
+def session(session_id: str) -> Lookup:
+    """``/v1/session/info/ID``."""
+
+    def rows(views: Views) -> Iterable[Row]:
+        entry = views[0].get(session_id)
+        if entry is not None and isinstance(entry.value, Session):
+            yield Row(entry.value, entry.value.node, render_session(entry))
+
+    return Lookup((SESSIONS_TOPIC,), ("session", session_id), rows, lambda _views, encoded: join_list(encoded), present=sessions_answer)
+
+
+def _sessions(name: object, is_wanted: Callable[[Session], bool]) -> Lookup:
+    def rows(views: Views) -> Iterable[Row]:
+        for entry, encoded in views[0].rendered(render_session):
+            assert isinstance(entry.value, Session)
+            if is_wanted(entry.value):
+                yield Row(entry.value, entry.value.node, encoded)
+
+    return Lookup((SESSIONS_TOPIC,), ("sessions", name), rows, lambda _views, encoded: join_list(encoded), present=sessions_answer)
+
+
+def _rows(render: Callable[[Entry], bytes]) -> Callable[[Views], Iterable[Row]]:
+    def rows(views: Views) -> Iterable[Row]:
+        for entry, encoded in views[0].rendered(render):
+            assert entry.value is not None
+            yield Row(entry.value, "", encoded)
+
+    return rows

@@ -1,0 +1,107 @@
+"""Reads the requests of ``/v1/kv``: which key, and what to do with it. Statuses and texts of refusals are Consul's.
+
+A key is what the client wrote behind ``/v1/kv/``, decoded once, as bytes: ``//``, ``..`` and a slash at the start belong to it, and it need
+not be UTF-8. Consul redirects such a name to its clean form, and a client that follows the redirect writes an empty value. So only reads
+use the clean form here, and only if they find nothing under the name itself.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+from urllib.parse import unquote_to_bytes
+
+from msgspec.structs import replace
+
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.gateway.api.kv.session_requests import session_id
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.request import MAX_INDEX, Parameters, Request, clean_path
+
+PREFIX: Final = b"/v1/kv/"
+_CONDITIONS: Final = {"cas": KeyVerb.CAS, "acquire": KeyVerb.LOCK, "release": KeyVerb.UNLOCK}
+
+
+def key_of(request: Request) -> bytes:
+    """The key or prefix in the path."""
+    raw = request.raw_path
+    return (unquote_to_bytes(raw) if b"%" in raw else raw)[len(PREFIX) :]
+
+
+def with_clean_key(request: Request) -> Request | None:
+    """The request for the name without empty, ``.`` and ``..`` segments. None if the name has none, or if nothing of it remains."""
+    path = PREFIX + key_of(request)
+    clean = clean_path(path)
+    if clean == path or not clean.startswith(PREFIX) or (clean == PREFIX and not is_list(request.parameters)):
+        return None
+    return replace(request, raw_path=clean.replace(b"%", b"%25"))
+
+
+def is_list(parameters: Parameters) -> bool:
+    """Whether the request is for all keys with a prefix. The parameters count with any value, even ``false``."""
+    return "recurse" in parameters or "keys" in parameters
+
+
+def required_key(request: Request) -> bytes:
+    """The key in the path. Raises 400 if there is none."""
+    key = key_of(request)
+    if not key:
+        raise HttpError(400, "Missing key name")
+    return key
+
+
+def put_operation(request: Request) -> KeyOperation:
+    """What a PUT does: https://developer.hashicorp.com/consul/api-docs/kv#create-update-key"""
+    key, parameters = required_key(request), request.parameters
+    if not parameters:
+        return KeyOperation(KeyVerb.SET, key, request.body)
+    conditions = _only_one(parameters, *_CONDITIONS)
+    flags = _number(parameters, "flags") if "flags" in parameters else 0
+    if not conditions:
+        return KeyOperation(KeyVerb.SET, key, request.body, flags)
+    (condition,) = conditions
+    if condition == "cas":
+        return KeyOperation(KeyVerb.CAS, key, request.body, flags, index=_number(parameters, condition))
+    session = parameters.get(condition)
+    if not session:
+        raise HttpError(500, "missing session")
+    if condition == "acquire":
+        session = session_id(session)
+    return KeyOperation(_CONDITIONS[condition], key, request.body, flags, session=session.lower())
+
+
+def delete_operation(request: Request) -> KeyOperation:
+    """What a DELETE does: https://developer.hashicorp.com/consul/api-docs/kv#delete-key"""
+    parameters = request.parameters
+    if "recurse" in parameters:
+        _only_one(parameters, "cas", "recurse")
+        return KeyOperation(KeyVerb.DELETE_TREE, key_of(request))
+    key = required_key(request)
+    if "cas" in parameters:
+        return KeyOperation(KeyVerb.DELETE_CAS, key, index=_number(parameters, "cas"))
+    return KeyOperation(KeyVerb.DELETE, key)
+
+
+def _only_one(parameters: Parameters, *names: str) -> list[str]:
+    """Those of ``names`` that are given. Raises 400 if there are several."""
+    given = [name for name in names if name in parameters]
+    if len(given) > 1:
+        raise HttpError(400, f"Conflicting flags: {parameters.encoded()}")
+    return given
+
+
+def _number(parameters: Parameters, name: str) -> int:
+    """A decimal number of 64 bits. Clients match the texts of Consul, which come from its runtime, with status 500."""
+    text = parameters.get(name)
+    if not (text.isascii() and text.isdigit()):
+        raise HttpError(500, f"strconv.ParseUint: parsing {quoted(text)}: invalid syntax")
+    digits = text.lstrip("0")
+    number = int(digits or "0") if len(digits) <= len(str(MAX_INDEX)) else MAX_INDEX + 1
+    if number > MAX_INDEX:
+        raise HttpError(500, f"strconv.ParseUint: parsing {quoted(text)}: value out of range")
+    return number
+
+
+def quoted(text: str) -> str:
+    """The text in double quotes, with escapes for what cannot be printed."""
+    escaped = text.replace("\\", "\\\\").replace('"', '\\"')
+    return '"' + "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in escaped) + '"'

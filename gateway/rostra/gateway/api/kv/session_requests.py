@@ -1,0 +1,136 @@
+"""Reads the requests of ``/v1/session``: https://developer.hashicorp.com/consul/api-docs/session
+
+Statuses and texts of refusals are Consul's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any, ClassVar, Final
+
+from msgspec import UNSET, UnsetType, field
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.sessions import Session, SessionBehavior
+from rostra.gateway.api.discovery.registrations import duration_problem
+from rostra.gateway.http.answer import Header, HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+
+DEFAULT_LOCK_DELAY_NS: Final = 15 * 10**9
+MAX_LOCK_DELAY_NS: Final = 60 * 10**9
+"""Consul stores longer delays, but ends them after this time too."""
+SHORTEST_NS: Final = 1000
+"""A smaller number is in seconds."""
+UUID_LENGTH: Final = 36
+_NOT_HEXADECIMAL: Final = re.compile(r"[^0-9a-fA-F-]")
+
+
+class ServiceCheckBody(Body, forbid_unknown_fields=False):
+    """A check of a service, in a new session."""
+
+    id: str = field(name="ID", default="")
+
+
+class SessionBody(Body, forbid_unknown_fields=False):
+    """``PUT /v1/session/create``. Other fields are ignored, as in Consul. ``LockDelay`` is text with a unit, or a number."""
+
+    null_is_empty: ClassVar = frozenset({"NodeChecks", "Checks"})
+
+    name: str = ""
+    node: str | UnsetType = UNSET
+    lock_delay: Any = None
+    behavior: str = ""
+    ttl: str = field(name="TTL", default="")
+    node_checks: list[str] | UnsetType = UNSET
+    service_checks: list[ServiceCheckBody] = []
+    checks: list[str] | UnsetType = UNSET
+
+
+def new_session(body: bytes, agent_node: str) -> Session:
+    """The session that a client wants, without an ID. Its node is that of the agent unless it names one."""
+    wish = decode_body(body if body.strip() else b"{}", SessionBody)
+    lock_delay_ns = _lock_delay_ns(wish.lock_delay)
+    node = agent_node if wish.node is UNSET else wish.node
+    if not node:
+        raise HttpError(500, "Must provide Node")
+    node_checks, shown = _checks(wish)
+    return Session(
+        id="",
+        node=node,
+        name=wish.name,
+        lock_delay_ns=lock_delay_ns,
+        behavior=_behavior(wish.behavior),
+        ttl=_ttl(wish.ttl),
+        node_checks=node_checks,
+        service_checks=tuple(check.id for check in wish.service_checks),
+        checks=shown,
+    )
+
+
+def _checks(wish: SessionBody) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The checks of the node that the session depends on, and the value of the old field ``Checks`` to show.
+
+    Without ``NodeChecks``, the checks in the old field count, and serfHealth too. An empty list in one of the two means no check.
+    """
+    if wish.checks is UNSET:
+        return (SERF_HEALTH,) if wish.node_checks is UNSET else tuple(wish.node_checks), ()
+    if not wish.checks or wish.node_checks == []:
+        return (), ()
+    shown = () if wish.checks == [SERF_HEALTH] else tuple(wish.checks)
+    if wish.node_checks is UNSET:
+        return (SERF_HEALTH, *(check for check in wish.checks if check != SERF_HEALTH)), shown
+    return tuple(wish.node_checks), shown
+
+
+def _behavior(text: str) -> SessionBehavior:
+    try:
+        return SessionBehavior(text or "release")
+    except ValueError:
+        raise HttpError(500, f"Invalid Behavior setting '{text}'") from None
+
+
+def _ttl(text: str) -> str:
+    """The time to live as it was written. The catalog checks its length."""
+    try:
+        parse_duration(text or "0")
+    except ValueError:
+        raise HttpError(500, f"Session TTL '{text}' invalid: time: {duration_problem(text)}") from None
+    return text
+
+
+def _lock_delay_ns(wish: object) -> int:
+    """Nanoseconds. A number below 1000 is in seconds, and a fraction is cut off. Values without a meaning are no delay, as in Consul."""
+    if wish is None:
+        return DEFAULT_LOCK_DELAY_NS
+    if isinstance(wish, str):
+        try:
+            delay_ns = round(parse_duration(wish) * 10**9)
+        except ValueError:
+            raise HttpError(400, f"Request decode failed: time: {duration_problem(wish)}") from None
+    elif isinstance(wish, int | float) and not isinstance(wish, bool):
+        delay_ns = int(min(wish, MAX_LOCK_DELAY_NS))
+        delay_ns = delay_ns * 10**9 if delay_ns < SHORTEST_NS else delay_ns
+    else:
+        delay_ns = 0
+    if delay_ns < 0:
+        raise HttpError(400, "Request decode failed: LockDelay must not be negative")
+    return min(delay_ns, MAX_LOCK_DELAY_NS)
+
+
+def session_id(text: str, headers: Sequence[Header] = ()) -> str:
+    """An ID in lower case. Raises an error with Consul's text and these headers if it is not a UUID."""
+    if len(text) != UUID_LENGTH:
+        raise HttpError(500, "failed session lookup: index error: UUID must be 36 characters", headers)
+    if wrong := _NOT_HEXADECIMAL.search(text):
+        problem = f"encoding/hex: invalid byte: U+{ord(wrong[0]):04X} {wrong[0]!r}"
+        raise HttpError(500, f"failed session lookup: index error: Invalid UUID: {problem}", headers)
+    return text.lower()
+
+
+def required_session_id(text: str, headers: Sequence[Header] = ()) -> str:
+    """The ID in a path. Raises 400 if there is none."""
+    if not text:
+        raise HttpError(400, "Missing session")
+    return session_id(text, headers)

@@ -1,0 +1,123 @@
+"""``/v1/txn``: https://developer.hashicorp.com/consul/api-docs/txn"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
+from contextlib import aclosing
+from typing import Final
+
+import msgspec
+
+from rostra.common.model.catalog import Check, Node, Service
+from rostra.common.model.consistency import Contact
+from rostra.common.model.key_rules import find_errors
+from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
+from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.common.views.reader import Reader
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.upstreams import KeyApi
+from rostra.gateway.api.discovery.records import check_record, node_record, service_record
+from rostra.gateway.api.kv.key_lists import PIECE_BYTES, PIECE_ITEMS
+from rostra.gateway.api.kv.transaction_requests import parse_transaction
+from rostra.gateway.http.answer import Answer, Header, StreamedAnswer
+from rostra.gateway.http.encoding import encode_json, indent_json, join_list
+from rostra.gateway.http.render import is_pretty, render_encoded
+from rostra.gateway.http.request import Request, read_options
+from rostra.gateway.reads.key_values import key_json
+from rostra.gateway.reads.reads import contact_headers
+from rostra.gateway.settings import GatewaySettings
+
+_PLACE: Final = b'"results"'
+"""Stands for the results in the frame of a long answer."""
+
+
+class TransactionEndpoint:
+    """``apply`` is the endpoint. The answer has one of two forms: a transaction that only reads also says how fresh it is."""
+
+    def __init__(self, keys: KeyApi, reader: Reader, settings: GatewaySettings) -> None:
+        self._keys = keys
+        self._reader = reader
+        self._settings = settings
+
+    async def apply(self, request: Request) -> Answer | StreamedAnswer:
+        options = read_options(request.parameters, default_wait_s=0.0, max_wait_s=0.0)
+        datacenter = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+        transaction, errors, only_reads = parse_transaction(request.body)
+        if (errors := errors or find_errors(transaction)) or not transaction.operations:
+            return self._answer(request, [], errors, datacenter, only_reads=only_reads)
+        if only_reads:
+            return await self._read(request, self._keys.read(transaction, options.consistency, datacenter), datacenter)
+        result = await self._keys.transact(transaction, options.consistency, datacenter)
+        return self._answer(request, self._encoded(result, datacenter), result.errors, datacenter, only_reads=False)
+
+    async def _read(self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str) -> Answer | StreamedAnswer:
+        """A short answer has its length. A long one is sent while its parts arrive."""
+        time_slice = await begin_request()
+        results: list[bytes] = []
+        errors: list[OperationError] = []
+        async for part in parts:
+            if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
+                frame = self._answer(request, [_PLACE], (), datacenter, only_reads=True)
+                pieces = self._pieces(results + self._encoded(part, datacenter), parts, time_slice, datacenter)
+                return StreamedAnswer(frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True)
+            results += self._encoded(part, datacenter)
+            errors += part.errors
+        return self._answer(request, results, errors, datacenter, only_reads=True)
+
+    async def _pieces(
+        self, first: list[bytes], parts: AsyncGenerator[TransactionResult, None], time_slice: TimeSlice, datacenter: str
+    ) -> AsyncGenerator[list[bytes], None]:
+        async with aclosing(parts):
+            yield first
+            async for part in parts:
+                if time_slice.is_over():
+                    await time_slice.next()
+                if part.results:
+                    yield self._encoded(part, datacenter)
+
+    def _encoded(self, result: TransactionResult, datacenter: str) -> list[bytes]:
+        return [_record(record, datacenter or self._settings.datacenter) for record in result.results]
+
+    def _answer(
+        self, request: Request, results: Sequence[bytes], errors: Sequence[OperationError], datacenter: str, *, only_reads: bool
+    ) -> Answer:
+        body = b'{"Results":%b,"Errors":%b' % ((b"null", _errors(errors)) if errors else (join_list(results), b"null"))
+        if not only_reads:
+            return render_encoded(request, body + b"}", self._settings, status=409 if errors else 200)
+        contact = self._reader.contact if not datacenter else Contact(known_leader=True)
+        body += b',"Index":0,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":""}' % (
+            contact.last_contact_ms * 10**6,
+            b"true" if contact.known_leader else b"false",
+        )
+        answer = render_encoded(request, body, self._settings, status=409 if errors else 200)
+        stated: Sequence[Header] = contact_headers(0, contact)[1:]
+        return Answer(answer.status, (*answer.headers, *stated), answer.body)
+
+
+async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:
+    """The answer ``frame``, with the results instead of ``_PLACE``."""
+    start, _, end = frame.partition(_PLACE)
+    async with aclosing(pieces):
+        async for piece in pieces:
+            yield start + (indent_json(b"[%b]" % join_list(piece)).strip(b"[] \n") if pretty else b",".join(piece))
+            start = b",\n        " if pretty else b","
+    yield end
+
+
+def _record(record: KeyValue | Node | Service | Check, datacenter: str) -> bytes:
+    """A result. Empty lists of tags are null here, unlike in other answers."""
+    match record:
+        case KeyValue():
+            return b'{"KV":%b}' % key_json(record)
+        case Node():
+            return b'{"Node":%b}' % encode_json(node_record(record, datacenter))
+        case Service():
+            shown = msgspec.structs.replace(service_record(record), tags=record.tags or None)
+            return b'{"Service":%b}' % encode_json(shown)
+        case Check():
+            found = msgspec.structs.replace(check_record(record), service_tags=record.service_tags or None)
+            return b'{"Check":%b}' % encode_json(found)
+
+
+def _errors(errors: Sequence[OperationError]) -> bytes:
+    return encode_json([{"OpIndex": error.operation, "What": error.message} for error in errors])

@@ -1,0 +1,52 @@
+"""The reads of ``/v1/session``, and blocking reads of keys, which views answer.
+
+https://developer.hashicorp.com/consul/api-docs/session and …/kv
+"""
+
+from __future__ import annotations
+
+from rostra.common.model.consistency import Contact
+from rostra.gateway.api.discovery.catalog import CatalogReads
+from rostra.gateway.api.kv import key_lookups
+from rostra.gateway.api.kv.key_requests import key_of, required_key, with_clean_key
+from rostra.gateway.api.kv.session_requests import required_session_id
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.render import required
+from rostra.gateway.http.request import Request
+from rostra.gateway.reads.lookup import Lookup
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.reads import contact_headers
+
+
+def sessions(catalog: CatalogReads, request: Request) -> Read:
+    return catalog.prepare(request, catalog.options(request), key_lookups.sessions(), None)
+
+
+def node_sessions(catalog: CatalogReads, request: Request) -> Read:
+    options, name = catalog.options(request), required(request.tail, "node name")
+    return catalog.prepare(request, options, key_lookups.node_sessions(name), None)
+
+
+def session(catalog: CatalogReads, request: Request) -> Read:
+    options, session_id = catalog.options(request), required_session_id(request.tail, contact_headers(1, Contact()))
+    return catalog.prepare(request, options, key_lookups.session(session_id), None)
+
+
+def keys(catalog: CatalogReads, request: Request) -> Read:
+    """A key, all keys with a prefix, or their names, from views. Single reads that do not block use other ways."""
+    options, parameters = catalog.options(request), request.parameters
+    if "limit" in parameters or "start-after" in parameters:
+        raise HttpError(400, 'Neither "limit" nor "start-after" can be used with "index"')
+    lookup = _key_lookup(request)
+    if clean := with_clean_key(request):
+        lookup = key_lookups.either(lookup, _key_lookup(clean))
+    return catalog.prepare(request, options, lookup, None)
+
+
+def _key_lookup(request: Request) -> Lookup:
+    parameters = request.parameters
+    if "keys" in parameters:
+        return key_lookups.key_names(key_of(request), parameters.get("separator").encode())
+    if "recurse" in parameters:
+        return key_lookups.key_tree(key_of(request))
+    return key_lookups.key(required_key(request), is_raw="raw" in parameters)

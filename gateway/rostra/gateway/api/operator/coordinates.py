@@ -1,0 +1,204 @@
+"""``/v1/coordinate``: network coordinates of the nodes. https://developer.hashicorp.com/consul/api-docs/coordinate
+
+Consul's servers keep all coordinates in the catalog. Here gossip keeps those of members, and the catalog only those that were sent to
+``/v1/coordinate/update`` (docs/design/coordinates.md). Those of another datacenter come from a server there.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import time
+from typing import Final
+
+from msgspec import Struct, field
+
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import CoordinateUpdate
+from rostra.common.model.commands import check_command
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.role_clients.gossip import WAN
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.views.callers import Callers, present_caller
+from rostra.common.views.reader import Reader
+from rostra.errors import NoPath
+from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
+from rostra.gateway.api.base.upstreams import GossipApi
+from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
+from rostra.gateway.http.answer import DONE, FILTERED, Answer, HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.render import render_json
+from rostra.gateway.http.request import Request, check_partition, read_options
+from rostra.gateway.reads.reads import JITTER_FRACTION, QuerySlots, contact_headers
+from rostra.gateway.settings import GatewaySettings
+
+LOOK_S: Final = 5.0
+"""Interval at which a blocking query looks for changes. Coordinates of members change every second; Consul's servers collect these changes
+for the same time."""
+
+
+class CoordinateRecord(Struct, rename="pascal"):
+    """A network coordinate."""
+
+    vec: tuple[float, ...]
+    error: float
+    adjustment: float
+    height: float
+
+
+class NodeCoordinateRecord(Struct, rename="pascal"):
+    """A node's coordinate."""
+
+    node: str
+    segment: str
+    coord: CoordinateRecord
+
+
+class AreaRecord(Struct, rename="pascal"):
+    """The servers of a datacenter."""
+
+    datacenter: str
+    area_id: str = field(name="AreaID")
+    coordinates: list[NodeCoordinateRecord]
+
+
+class CoordinateOfBody(Body):
+    """A network coordinate in a request. ``vec`` has eight numbers, in seconds."""
+
+    vec: list[float] = []
+    error: float = 0.0
+    adjustment: float = 0.0
+    height: float = 0.0
+
+
+class CoordinateBody(Body):
+    """``/v1/coordinate/update``."""
+
+    node: str = ""
+    segment: str = ""
+    partition: str = ""
+    datacenter: str = ""
+    coord: CoordinateOfBody | None = None
+
+
+def coordinate_record(coordinate: Coordinate) -> CoordinateRecord:
+    return CoordinateRecord(coordinate.vector, coordinate.error, coordinate.adjustment, coordinate.height)
+
+
+class CoordinateEndpoints:
+    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries. Without
+    ``callers``, access control is off."""
+
+    def __init__(
+        self,
+        *,
+        gossip: GossipApi,
+        nodes: NodeCoordinates,
+        reader: Reader,
+        datacenters: Datacenters,
+        query_slots: QuerySlots,
+        settings: GatewaySettings,
+        callers: Callers | None = None,
+    ) -> None:
+        self._gossip = gossip
+        self._nodes = nodes
+        self._reader = reader
+        self._datacenters = datacenters
+        self._query_slots = query_slots
+        self._settings = settings
+        self._callers = callers
+        self._changes: dict[tuple[str, str], Changes] = {}
+        """By datacenter, and by what the token of the request may read there."""
+        self._turn = asyncio.Lock()
+
+    async def datacenters(self, request: Request) -> Answer:
+        """The servers in the WAN pool, by datacenter: member names there end in ``.DATACENTER``."""
+        areas: dict[str, list[NodeCoordinateRecord]] = {}
+        for name, coordinate in sorted((await self._gossip.list_coordinates(WAN)).items()):
+            node, _, datacenter = name.rpartition(".")
+            areas.setdefault(datacenter, []).append(_record(node, coordinate))
+        return render_json(request, [AreaRecord(datacenter, "wan", found) for datacenter, found in areas.items()], self._settings)
+
+    async def nodes(self, request: Request) -> Answer:
+        index, found = await self._found(request, None)
+        visible = await self._visible(request, found)
+        answer = self._answer(request, index, visible)
+        return answer if len(visible) == len(found) else Answer(answer.status, (*answer.headers, FILTERED), answer.body)
+
+    async def node(self, request: Request) -> Answer:
+        """404 for a node without a coordinate."""
+        if (caller := await self._caller(request)) is not None:
+            caller.require(Resource.NODE, Level.READ, request.tail)
+        index, found = await self._found(request, request.tail)
+        found = await self._visible(request, found)  # the name in the path may differ in case
+        return self._answer(request, index, found) if found else Answer(404)
+
+    async def update(self, request: Request) -> Answer:
+        """Sets the coordinate of a node without an agent; the program that monitors the node calls this. As in Consul, an update for an
+        unregistered node is ignored."""
+        check_partition(request)
+        body = decode_body(request.body, CoordinateBody)
+        if body.segment:
+            raise HttpError(400, "Network segments are not supported in this version of Consul")
+        if body.partition not in ("", "default"):
+            raise HttpError(400, "Partition: there are no partitions here")
+        if body.coord is None:
+            raise HttpError(400, "Missing Coord")
+        coordinate = Coordinate(tuple(body.coord.vec), body.coord.error, body.coord.adjustment, body.coord.height)
+        update = CoordinateUpdate(body.node, coordinate)
+        check_command(update)
+        datacenter = other_datacenter(body.datacenter or request.parameters.get("dc"), self._settings.datacenter)
+        await self._nodes.update(update, datacenter)
+        return DONE
+
+    async def _caller(self, request: Request) -> Caller | None:
+        """Who the request acts for. None: access control is off, or the servers of another datacenter have decided already."""
+        elsewhere = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+        return None if elsewhere else await present_caller(self._callers)
+
+    async def _visible(self, request: Request, found: list[NodeCoordinateRecord]) -> list[NodeCoordinateRecord]:
+        caller = await self._caller(request)
+        return found if caller is None else [each for each in found if caller.allows(Resource.NODE, Level.READ, each.node)]
+
+    async def _found(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
+        """Index and records, once the index exceeds that of the request or the time is up."""
+        check_partition(request)
+        settings, clock = self._settings, asyncio.get_running_loop().time
+        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+        datacenter = other_datacenter(request.parameters.get("dc"), settings.datacenter)
+        index, found = (await self._look(datacenter)).of(name)
+        if options.index and index <= options.index:
+            end = clock() + options.wait_s * (1 + random.random() * JITTER_FRACTION)
+            with self._query_slots:
+                while index <= options.index and (left_s := end - clock()) > 0:
+                    await asyncio.sleep(min(left_s, LOOK_S))
+                    async with self._turn:  # the first query looks for all others too
+                        index, found = (await self._look(datacenter, LOOK_S / 2)).of(name)
+        if request.parameters.get("segment"):
+            return index, []  # there are none
+        return index, [_record(each, coordinate) for each, coordinate in found]
+
+    async def _look(self, datacenter: str, age_s: float = 0.0) -> Changes:
+        """The coordinates of a datacenter, at most ``age_s`` old."""
+        loop = asyncio.get_running_loop()
+        place = datacenter, TOKEN.get() if datacenter else await self._nodes.scope()
+        changes = self._changes.get(place)
+        if changes is None or loop.time() - changes.looked_at >= age_s:
+            try:
+                coordinates = await (self._datacenters.coordinates(datacenter) if datacenter else self._nodes())
+            except NoPath as error:
+                raise no_path() from error
+            if place not in self._changes and len(self._changes) >= MAX_SCOPES:
+                self._changes.clear()
+            changes = self._changes.setdefault(place, Changes())
+            changes.take(coordinates, loop.time(), time.time())
+        return changes
+
+    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord]) -> Answer:
+        answer = render_json(request, found, self._settings)
+        return Answer(answer.status, (*answer.headers, *contact_headers(index, self._reader.contact)), answer.body)
+
+
+def _record(name: str, coordinate: Coordinate) -> NodeCoordinateRecord:
+    return NodeCoordinateRecord(name, "", coordinate_record(coordinate))

@@ -1,0 +1,172 @@
+"""``/v1/operator/keyring``: the encryption keys of gossip. https://developer.hashicorp.com/consul/api-docs/operator/keyring
+
+As in Consul, every operation goes to both pools of a server, and all errors are reported together in one text of Consul's form.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Final, TypeVar
+
+from msgspec import Struct, field
+
+from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.access.operations import GossipOperation
+from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
+from rostra.common.views.callers import Callers, present_caller
+from rostra.errors import PermissionDenied, RostraError, Unsupported
+from rostra.gateway.api.base.upstreams import Authorize, GossipApi
+from rostra.gateway.http.answer import DONE, Answer, HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.render import render_json
+from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.settings import GatewaySettings
+
+RELAY_FACTOR_MAX: Final = 5
+KEY_SIZES: Final = (16, 24, 32)
+_TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE: Final = frozenset({"", "0", "f", "F", "FALSE", "false", "False"})
+_OPERATIONS: Final = {
+    KeyAction.INSTALL: GossipOperation.INSTALL_KEY,
+    KeyAction.USE: GossipOperation.USE_KEY,
+    KeyAction.REMOVE: GossipOperation.REMOVE_KEY,
+}
+
+Outcome = TypeVar("Outcome", bound=KeyList | KeyChange)
+
+
+class KeyBody(Body):
+    """The key to install, use or remove, in base64."""
+
+    key: str = ""
+
+
+class KeyringRecord(Struct, rename="pascal"):
+    """The keys of one pool, each with the number of members that have it."""
+
+    wan: bool = field(name="WAN")
+    datacenter: str
+    segment: str
+    keys: Mapping[str, int]
+    primary_keys: Mapping[str, int]
+    num_nodes: int
+
+
+class KeyringEndpoints:
+    """Each public method is an endpoint. The catalog judges it (``authorize``), and so does this agent (``callers``)."""
+
+    def __init__(
+        self, gossip: GossipApi, settings: GatewaySettings, callers: Callers | None = None, authorize: Authorize | None = None
+    ) -> None:
+        self._authorize = authorize
+        self._gossip = gossip
+        self._settings = settings
+        self._callers = callers
+
+    async def list_keys(self, request: Request) -> Answer:
+        """The keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
+        factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
+        await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
+        pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
+        found = await self._in_each(pools, lambda pool: self._gossip.list_keys(pool, relay_factor=factor))
+        datacenter = self._settings.datacenter
+        records = [
+            KeyringRecord(pool == WAN, datacenter, "", keys.keys, keys.primary_keys, keys.members)
+            for pool, keys in zip(pools, found, strict=True)
+        ]
+        return render_json(request, records, self._settings)
+
+    async def install(self, request: Request) -> Answer:
+        return await self._change(request, KeyAction.INSTALL)
+
+    async def use(self, request: Request) -> Answer:
+        return await self._change(request, KeyAction.USE)
+
+    async def remove(self, request: Request) -> Answer:
+        return await self._change(request, KeyAction.REMOVE)
+
+    async def _change(self, request: Request, action: KeyAction) -> Answer:
+        key, factor = _key(request.body), _relay_factor(request.parameters)
+        if _local_only(request.parameters):
+            raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
+        await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
+        if not (await self._gossip.get_status()).identity.server:
+            raise Unsupported("keys are changed in both gossip pools at once, but a client agent is only in one: ask a server")
+        await self._in_each(await self._pools(), lambda pool: self._gossip.change_key(action, key, pool, relay_factor=factor))
+        return DONE
+
+    async def _require(self, operation: GossipOperation, refusal: str) -> None:
+        """Raises 500 if the token of the request lacks the right, as in Consul."""
+        try:
+            if self._authorize is not None:
+                await self._authorize(operation, "")
+        except PermissionDenied as error:
+            raise error if UNKNOWN_TOKEN in str(error) else HttpError(500, refusal) from None
+        caller = await present_caller(self._callers)
+        if caller is not None and not caller.allows(*operation.right):
+            raise HttpError(500, refusal)
+
+    async def _pools(self) -> Sequence[str]:
+        """The pools of this node, in Consul's order."""
+        return [pool for pool in (WAN, LAN) if pool in (await self._gossip.get_status()).pools]
+
+    async def _in_each(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
+        """The outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
+        outcomes = await asyncio.gather(*(self._in_one(pool, operation) for pool in pools))
+        done: list[Outcome] = []
+        problems: list[str] = []
+        for outcome in outcomes:
+            if isinstance(outcome, _Problems):
+                problems += outcome.lines
+            else:
+                done.append(outcome)
+        if problems:
+            listed = "".join(f"\t* {line}\n" for line in problems)
+            raise HttpError(500, f"{len(problems)} error{'s' if len(problems) > 1 else ''} occurred:\n{listed}\n")
+        return done
+
+    async def _in_one(self, pool: str, operation: Callable[[str], Awaitable[Outcome]]) -> Outcome | _Problems:
+        label = "WAN" if pool == WAN else f"{self._settings.datacenter} (LAN)"
+        try:
+            outcome = await operation(pool)
+        except RostraError as error:
+            return _Problems([f"{label} error: {error}"])
+        if not outcome.errors:
+            return outcome
+        summary = f"{label} error: {len(outcome.errors)}/{outcome.members} nodes reported failure"
+        return _Problems([summary, *(f"{name}: {problem}" for name, problem in sorted(outcome.errors.items()))])
+
+
+class _Problems(Struct, frozen=True):
+    lines: Sequence[str]
+
+
+def _key(body: bytes) -> bytes:
+    text = decode_body(body, KeyBody, "Bad request: Request decode failed: ").key
+    try:
+        key = base64.b64decode(text, validate=True)
+    except ValueError:
+        raise HttpError(400, "Bad request: Key is not base64") from None
+    if len(key) not in KEY_SIZES:
+        raise HttpError(400, f"Bad request: Key has {len(key)} bytes: key size must be 16, 24 or 32 bytes")
+    return key
+
+
+def _relay_factor(parameters: Parameters) -> int:
+    text = parameters.get("relay-factor")
+    if not text:
+        return 0
+    if not (text.isascii() and text.isdecimal() and len(text) < 10):
+        raise HttpError(400, f'Bad request: Error parsing relay factor: "{text}" is not a whole number')
+    if int(text) > RELAY_FACTOR_MAX:
+        raise HttpError(400, f"Bad request: Invalid relay-factor: Relay factor must be in range: [0, {RELAY_FACTOR_MAX}]")
+    return int(text)
+
+
+def _local_only(parameters: Parameters) -> bool:
+    text = parameters.get("local-only")
+    if text not in _TRUE | _FALSE:
+        raise HttpError(400, f'Bad request: Error parsing local-only: "{text}" is neither true nor false')
+    return text in _TRUE

@@ -1,0 +1,104 @@
+"""Collects the coordinates of all nodes from gossip and the catalog, and notes when each last changed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Mapping
+from operator import itemgetter
+from typing import Final
+
+from rostra.common.access.levels import Resource
+from rostra.common.model.catalog import CoordinateUpdate
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.role_clients.gossip import LAN
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.views.callers import Callers, present_caller
+from rostra.errors import NoServers, RostraError
+from rostra.gateway.api.base.upstreams import CoordinateApi, GossipApi
+
+KEPT_S: Final = 1.0
+"""How long the coordinates from the catalog are kept before they are requested again."""
+RETRY_S: Final = 10.0
+"""Pause after the catalog did not answer."""
+MAX_SCOPES: Final = 8
+"""Coordinates are kept for this many sets of nodes that tokens may read."""
+
+
+class _Told:
+    """The last answer of the catalog."""
+
+    def __init__(self) -> None:
+        self.coordinates: Mapping[str, Coordinate] = {}
+        self.good_until = 0.0
+
+
+class NodeCoordinates:
+    """The coordinates of this datacenter's nodes, by name. Those of members come from gossip, which knows no tokens. The others come from
+    the catalog, which shows those that the token of the request may read. Without ``callers``, access control is off."""
+
+    def __init__(self, gossip: GossipApi, catalog: CoordinateApi | None, callers: Callers | None = None) -> None:
+        self._gossip = gossip
+        self._catalog = catalog
+        self._callers = callers
+        self._told: dict[str, _Told] = {}
+        """By the nodes that the token may read."""
+
+    async def scope(self) -> str:
+        """Names the nodes that the token of the request may read. If only the catalog knows that, each token has a name of its own."""
+        caller = await present_caller(self._callers)
+        return caller.visible_set(Resource.NODE) if caller is not None else TOKEN.get()
+
+    async def __call__(self) -> Mapping[str, Coordinate]:
+        """Returns the coordinates. Raises if gossip does not answer. If the catalog does not, its last coordinates are used."""
+        scope = await self.scope()
+        if scope not in self._told and len(self._told) >= MAX_SCOPES:
+            self._told.clear()
+        told = self._told.setdefault(scope, _Told())
+        if self._catalog is not None and (now := asyncio.get_running_loop().time()) >= told.good_until:
+            told.good_until = now + RETRY_S
+            with contextlib.suppress(RostraError):
+                told.coordinates = await self._catalog.list_told_coordinates()
+                told.good_until = now + KEPT_S
+        return {**told.coordinates, **await self._gossip.list_coordinates(LAN)}
+
+    async def update(self, update: CoordinateUpdate, datacenter: str) -> None:
+        """Writes a coordinate to the catalog. The next read here includes it."""
+        if self._catalog is None:
+            raise NoServers
+        await self._catalog.update_coordinate(update, datacenter)
+        self._told.clear()
+
+
+class Changes:
+    """The index at which each coordinate of a datacenter last changed.
+
+    These changes have no log index. Their index is the time in seconds, or the last index plus one if that is higher. So it grows across
+    restarts and is about the same on every agent.
+    """
+
+    def __init__(self) -> None:
+        self.coordinates: Mapping[str, Coordinate] = {}
+        self.looked_at = -math.inf
+        self._changed: dict[str, int] = {}
+        self._index = 1
+        """Index of the last change of any coordinate, removals included."""
+
+    def take(self, coordinates: Mapping[str, Coordinate], now: float, time_s: float) -> None:
+        """Takes over the present coordinates. ``now`` is the time of the loop's clock, ``time_s`` that of the wall clock."""
+        self.looked_at = now
+        if coordinates == self.coordinates and self._index > 1:
+            return
+        self._index = index = max(self._index + 1, int(time_s))
+        known = self.coordinates
+        self._changed = {name: self._changed[name] if known.get(name) == each else index for name, each in coordinates.items()}
+        self.coordinates = coordinates
+
+    def of(self, name: str | None) -> tuple[int, list[tuple[str, Coordinate]]]:
+        """Index and coordinates of all nodes in order of name, or of the node with this name in any case."""
+        if name is None:
+            return self._index, sorted(self.coordinates.items(), key=itemgetter(0))
+        found = [each for each in self.coordinates if each.lower() == name.lower()]
+        index = max((self._changed[each] for each in found), default=self._index)
+        return index, [(each, self.coordinates[each]) for each in found]

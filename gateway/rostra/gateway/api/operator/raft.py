@@ -1,0 +1,108 @@
+"""``/v1/operator/raft``: the servers in the Raft configuration. https://developer.hashicorp.com/consul/api-docs/operator/raft"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from msgspec import Struct, field
+
+from rostra.common.role_clients.consensus import Configuration, RaftMember
+from rostra.errors import BadRequest
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.upstreams import RaftServers
+from rostra.gateway.http.answer import DONE, Answer, HttpError
+from rostra.gateway.http.render import render_json
+from rostra.gateway.http.request import Request, is_set
+from rostra.gateway.settings import GatewaySettings
+
+PROTOCOL_VERSION: Final = "3"
+"""Consul's number for Raft with members that are identified by ID, as here."""
+UNKNOWN_NODE: Final = "(unknown)"
+
+
+class ServerRecord(Struct):
+    """A member of the Raft configuration. A member that does not vote yet is a learner."""
+
+    id: str = field(name="ID")
+    node: str = field(name="Node")
+    address: str = field(name="Address")
+    leader: bool = field(name="Leader")
+    protocol_version: str = field(name="ProtocolVersion")
+    voter: bool = field(name="Voter")
+
+
+class ConfigurationRecord(Struct, rename="pascal"):
+    """The Raft configuration. ``Index`` is the log index of the entry that holds it."""
+
+    servers: list[ServerRecord]
+    index: int
+
+
+class TransferRecord(Struct, rename="pascal"):
+    """The answer after a transfer of leadership. A failed transfer gives an error instead."""
+
+    success: bool
+
+
+class RaftOperator:
+    """Each public method is an endpoint."""
+
+    def __init__(self, raft: RaftServers, servers_elsewhere: Callable[[str], RaftServers], settings: GatewaySettings) -> None:
+        """``servers_elsewhere`` returns the servers of another datacenter."""
+        self._own = raft
+        self._servers_elsewhere = servers_elsewhere
+        self._settings = settings
+
+    async def configuration(self, request: Request) -> Answer:
+        found = await self._raft(request).configuration(stale=is_set(request.parameters, "stale"))
+        servers = [_record(member, found.leader_id) for member in found.members]
+        return render_json(request, ConfigurationRecord(servers, found.index), self._settings)
+
+    async def remove_peer(self, request: Request) -> Answer:
+        """Removes the server with this ``id`` or ``address``. If a node has several stores, ``id`` names one as ``NODE/STORE``."""
+        node_id, address = request.parameters.get("id"), request.parameters.get("address")
+        if node_id and address:
+            raise HttpError(400, "Bad request: Must specify only one of ?id or ?address")
+        if not node_id and not address:
+            raise HttpError(400, "Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")
+        raft = self._raft(request)
+        found = await raft.configuration()
+        member = _only(found, "id", node_id, _has_id) if node_id else _only(found, "address", address, _has_address)
+        await raft.remove(member)
+        return DONE
+
+    async def transfer_leader(self, request: Request) -> Answer:
+        """Transfers leadership to the server with this ``id``, or to the most up-to-date voter."""
+        raft, node_id = self._raft(request), request.parameters.get("id")
+        if node_id:
+            _only(await raft.configuration(), "id", node_id, _has_id)
+        await raft.transfer_leader(node_id)
+        return render_json(request, TransferRecord(True), self._settings)
+
+    def _raft(self, request: Request) -> RaftServers:
+        other = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+        return self._servers_elsewhere(other) if other else self._own
+
+
+def _record(member: RaftMember, leader_id: str) -> ServerRecord:
+    leads = member.voter and member.node_id == leader_id
+    return ServerRecord(member.node_id, member.node_name or UNKNOWN_NODE, member.address, leads, PROTOCOL_VERSION, member.voter)
+
+
+def _has_id(member: RaftMember, text: str) -> bool:
+    return text in (member.node_id, f"{member.node_id}/{member.store_id}")
+
+
+def _has_address(member: RaftMember, text: str) -> bool:
+    return member.address == text
+
+
+def _only(found: Configuration, name: str, text: str, fits: Callable[[RaftMember, str], bool]) -> RaftMember:
+    members = [member for member in found.members if fits(member, text)]
+    if not members:
+        raise HttpError(500, f'{name} "{text}" was not found in the Raft configuration')
+    if len(members) > 1:
+        stores = ", ".join(f"{member.node_id}/{member.store_id}" for member in members)
+        raise BadRequest(f'{name} "{text}" matches several stores: name one of {stores} as ?id', field=name)
+    return members[0]

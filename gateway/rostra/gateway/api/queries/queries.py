@@ -1,0 +1,149 @@
+"""``/v1/query``: prepared queries. https://developer.hashicorp.com/consul/api-docs/query"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
+from typing import Any, Final, TypeVar
+
+from msgspec.structs import replace
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.role_clients.catalog import ReadOptions, Result
+from rostra.common.role_clients.queries import QueryClient
+from rostra.common.rpc.status import http_status
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.upstreams import QueryApi
+from rostra.gateway.api.queries.records import explained_json, found_json, query_record
+from rostra.gateway.api.queries.requests import asker_of, limit_of, query_from_body
+from rostra.gateway.http.answer import DONE, Answer, Header, HttpError
+from rostra.gateway.http.encoding import encode_json, join_list
+from rostra.gateway.http.render import render_encoded, render_json
+from rostra.gateway.http.request import Request, check_namespace, check_partition, is_set, read_options
+from rostra.gateway.reads.reads import LEVEL, QuerySlots, contact_headers
+from rostra.gateway.settings import GatewaySettings
+
+T = TypeVar("T")
+
+REQUEST_ID_BYTES: Final = 16
+NO_INDEX: Final = 1
+"""The index of answers that do not block."""
+
+
+class QueryEndpoints:
+    """Each public method is an endpoint. The catalog decides what the token of a request may do."""
+
+    def __init__(self, queries: QueryApi, query_slots: QuerySlots, settings: GatewaySettings) -> None:
+        self._queries = queries
+        self._query_slots = query_slots
+        self._settings = settings
+
+    async def create(self, request: Request) -> Answer:
+        query, request_id = query_from_body(request.body), secrets.token_bytes(REQUEST_ID_BYTES)
+        query_id, _ = await self._write(request, lambda client: client.create(query, request_id=request_id))
+        return render_json(request, {"ID": query_id}, self._settings)
+
+    async def update(self, request: Request) -> Answer:
+        query, request_id = query_from_body(request.body or b"{}", request.tail), secrets.token_bytes(REQUEST_ID_BYTES)
+        await self._write(request, lambda client: client.update(query, request_id=request_id))
+        return DONE
+
+    async def delete(self, request: Request) -> Answer:
+        request_id = secrets.token_bytes(REQUEST_ID_BYTES)
+        await self._write(request, lambda client: client.delete(request.tail, request_id=request_id))
+        return DONE
+
+    async def list(self, request: Request) -> Answer:
+        options = self._options(request)
+        result = await self._read(request, lambda client: client.list(options), options)
+        return await self._listed(request, result, options)
+
+    async def get(self, request: Request) -> Answer:
+        """A list of one query. Only its ID selects it."""
+        options, query_id = self._options(request), request.tail
+        if not query_id:
+            raise _failed(BadRequest("failed prepared query lookup: index error: UUID must be 36 characters"))
+        result = await self._read(request, lambda client: client.list(options, query_id=query_id), options)
+        if not result.value:
+            raise _not_found()
+        return await self._listed(request, result, options)
+
+    async def execute(self, request: Request) -> Answer:
+        """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date. ``?connect`` asks for instances in
+        a service mesh, and there are none."""
+        options, parameters = self._options(request, blocks=False), request.parameters
+        limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
+        name, is_cached = _name(request, "/execute"), "cached" in parameters
+        asked = ReadOptions(Consistency.STALE) if is_cached else options
+        result = await self._read(request, lambda client: client.execute(name, asked, limit=limit, near=near, asker=asker), asked)
+        found = replace(result.value, instances=()) if is_set(parameters, "connect") else result.value
+        cache: tuple[Header, ...] = ()
+        if is_cached:
+            cache = ((b"X-Cache", b"HIT"), (b"Age", b"%d" % (result.last_contact_ms // 1000)))
+        return self._answer(request, await found_json(found, options.consistency), result, options, NO_INDEX, cache)
+
+    async def explain(self, request: Request) -> Answer:
+        options, name = self._options(request, blocks=False), _name(request, "/explain")
+        result = await self._read(request, lambda client: client.explain(name, options), options)
+        return self._answer(request, explained_json(result.value, options.consistency), result, options, NO_INDEX)
+
+    async def _listed(self, request: Request, result: Result[Any], options: ReadOptions) -> Answer:
+        body = join_list([encode_json(query_record(query)) async for query in in_slices(result.value, await begin_request())])
+        return self._answer(request, body, result, options, result.index)
+
+    def _answer(
+        self, request: Request, body: bytes, result: Result[Any], options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
+    ) -> Answer:
+        answer = render_encoded(request, body, self._settings)
+        contact = Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms)
+        return Answer(answer.status, (*answer.headers, *cache, LEVEL[options.consistency], *contact_headers(index, contact)), answer.body)
+
+    async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
+        """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
+        try:
+            return await self._queries.ask(call, self._datacenter(request))
+        except (BadRequest, Conflict, NotFound) as error:
+            raise HttpError(500, str(error)) from error
+
+    async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[Result[T]]], options: ReadOptions) -> Result[T]:
+        """The result of a read. A blocking query takes one of the slots that all of them share."""
+        datacenter = self._datacenter(request)
+        with self._query_slots if options.wait_index else nullcontext():
+            try:
+                return await self._queries.ask(call, datacenter)
+            except NotFound:
+                raise _not_found() from None
+            except RostraError as error:
+                raise _failed(error) from error
+
+    def _options(self, request: Request, *, blocks: bool = True) -> ReadOptions:
+        settings = self._settings
+        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+        return ReadOptions(options.consistency, options.index, options.wait_s) if blocks else ReadOptions(options.consistency)
+
+    def _datacenter(self, request: Request) -> str:
+        """The other datacenter that the request names, or an empty string. Refuses namespaces and partitions."""
+        check_partition(request)
+        check_namespace(request)
+        return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+
+
+def _name(request: Request, ending: str) -> str:
+    """The ID or name in the path."""
+    name = request.tail.removesuffix(ending)
+    if not name:
+        raise _not_found()
+    return name
+
+
+def _not_found() -> HttpError:
+    return HttpError(404, "Query not found")
+
+
+def _failed(error: RostraError) -> HttpError:
+    """Index 1 makes the client start over. An invalid ID is answered 500, as in Consul."""
+    status = 500 if isinstance(error, BadRequest) else http_status(error)
+    return HttpError(status, str(error), contact_headers(NO_INDEX, Contact()))

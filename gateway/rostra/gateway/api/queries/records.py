@@ -1,0 +1,144 @@
+"""The JSON of prepared queries and of what they find (https://developer.hashicorp.com/consul/api-docs/query). Empty lists and maps are
+null."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from msgspec import Raw, Struct, field
+
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.queries import PreparedQuery
+from rostra.common.role_clients.queries import Found
+from rostra.common.rpc.time_slices import in_slices
+from rostra.gateway.api.discovery.records import CheckRecord, NodeRecord, ServiceRecord, check_record, node_record, service_record
+from rostra.gateway.http.encoding import encode_json, join_list
+
+
+class TemplateRecord(Struct, rename="pascal"):
+    """How a query answers many names."""
+
+    type: str
+    regexp: str
+    remove_empty_tags: bool
+
+
+class FailoverRecord(Struct, rename="pascal"):
+    """Where a query looks next."""
+
+    nearest_n: int
+    datacenters: tuple[str, ...] | None
+
+
+class ServiceQueryRecord(Struct, rename="pascal"):
+    """What a query looks for."""
+
+    service: str
+    failover: FailoverRecord
+    only_passing: bool
+    ignore_check_ids: tuple[str, ...] | None = field(name="IgnoreCheckIDs")
+    near: str
+    tags: tuple[str, ...] | None
+    node_meta: Mapping[str, str] | None
+    service_meta: Mapping[str, str] | None
+    connect: bool
+
+
+class QueryDnsRecord(Struct, rename="pascal"):
+    """How DNS shows a query."""
+
+    ttl: str = field(name="TTL")
+
+
+class QueryRecord(Struct, rename="pascal"):
+    """An item of ``/v1/query``."""
+
+    id: str = field(name="ID")
+    name: str
+    session: str
+    token: str
+    template: TemplateRecord
+    service: ServiceQueryRecord
+    dns: QueryDnsRecord = field(name="DNS")
+    create_index: int
+    modify_index: int
+
+
+class FoundInstanceRecord(Struct, rename="pascal"):
+    """An instance that a query found. Unlike in ``/v1/health``, ``checks`` is null if there are none."""
+
+    node: NodeRecord
+    service: ServiceRecord
+    checks: list[CheckRecord] | None
+
+
+class FreshnessRecord(Struct, rename="pascal"):
+    """The last fields of both answers. Only the headers have the real values, as in Consul."""
+
+    index: int = 0
+    last_contact: int = 0
+    known_leader: bool = True
+    consistency_level: str = "leader"
+
+
+class FoundRecord(Struct, rename="pascal"):
+    """The answer of ``/v1/query/NAME/execute``, without the fields of ``FreshnessRecord``."""
+
+    service: str
+    nodes: Raw
+    dns: QueryDnsRecord = field(name="DNS")
+    datacenter: str
+    failovers: int
+
+
+class ExplainedRecord(Struct, rename="pascal"):
+    """The answer of ``/v1/query/NAME/explain``, without the fields of ``FreshnessRecord``."""
+
+    query: QueryRecord
+
+
+def query_record(query: PreparedQuery) -> QueryRecord:
+    template, service = query.template, query.service
+    return QueryRecord(
+        id=query.id,
+        name=query.name,
+        session=query.session,
+        token=query.token,
+        template=TemplateRecord(template.type, template.regexp, template.remove_empty_tags),
+        service=ServiceQueryRecord(
+            service=service.service,
+            failover=FailoverRecord(service.failover.nearest_n, service.failover.datacenters or None),
+            only_passing=service.only_passing,
+            ignore_check_ids=service.ignore_check_ids or None,
+            near=service.near,
+            tags=service.tags or None,
+            node_meta=dict(service.node_meta) or None,
+            service_meta=dict(service.service_meta) or None,
+            connect=service.connect,
+        ),
+        dns=QueryDnsRecord(query.dns_ttl),
+        create_index=query.create_index,
+        modify_index=query.modify_index,
+    )
+
+
+def explained_json(query: PreparedQuery, consistency: Consistency) -> bytes:
+    return _with_freshness(ExplainedRecord(query_record(query)), consistency)
+
+
+async def found_json(found: Found, consistency: Consistency) -> bytes:
+    """Renders the instances in slices, because there may be thousands."""
+    nodes = [encode_json(_instance_record(each, found.datacenter)) async for each in in_slices(found.instances)]
+    record = FoundRecord(found.service, Raw(join_list(nodes)), QueryDnsRecord(found.dns_ttl), found.datacenter, found.failovers)
+    return _with_freshness(record, consistency)
+
+
+def _instance_record(instance: ServiceInstance, datacenter: str) -> FoundInstanceRecord:
+    checks = [check_record(check) for check in instance.checks] or None
+    return FoundInstanceRecord(node_record(instance.node, datacenter), service_record(instance.service), checks)
+
+
+def _with_freshness(record: Struct, consistency: Consistency) -> bytes:
+    level = "leader" if consistency is Consistency.DEFAULT else consistency.name.lower()
+    return encode_json(record)[:-1] + b"," + encode_json(FreshnessRecord(consistency_level=level))[1:]

@@ -1,0 +1,120 @@
+"""Reads the requests of ``/v1/query``: https://developer.hashicorp.com/consul/api-docs/query
+
+The catalog checks what a definition means; here is only what its JSON may look like.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Annotated, ClassVar, Final, TypeAlias
+
+from msgspec import Meta, field
+
+from rostra.common.model.queries import PreparedQuery, QueryFailover, QueryTemplate, ServiceQuery
+from rostra.common.role_clients.queries import Asker
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.request import Parameters, Request
+
+MAX_LIMIT: Final = 2**63 - 1
+_INTEGER: Final = re.compile(r"[+-]?[0-9]+")
+_ONE_PLACE: Final = {
+    "namespace": 'there is one namespace, "default"',
+    "partition": 'there is one partition, "default"',
+    "peer": "clusters are not peered",
+    "samenessgroup": "there are no sameness groups",
+}
+
+Int64: TypeAlias = Annotated[int, Meta(ge=-(2**63), le=2**63 - 1)]
+
+
+class FailoverBody(Body):
+    """The datacenters that are asked if no instance here is healthy."""
+
+    unserved: ClassVar = {"targets": 'list the datacenters in "Datacenters"'}
+
+    nearest_n: Int64 = 0
+    datacenters: list[str] = []
+
+
+class ServiceQueryBody(Body):
+    """What a query looks for."""
+
+    unserved: ClassVar = _ONE_PLACE
+
+    service: str = ""
+    failover: FailoverBody = field(default_factory=FailoverBody)
+    only_passing: bool = False
+    ignore_check_ids: list[str] = field(name="IgnoreCheckIDs", default=[])
+    near: str = ""
+    tags: list[str] = []
+    node_meta: dict[str, str] = {}
+    service_meta: dict[str, str] = {}
+    connect: bool = False
+
+
+class TemplateBody(Body):
+    """Makes the query answer every name that begins with its own."""
+
+    type: str = ""
+    regexp: str = ""
+    remove_empty_tags: bool = False
+
+
+class QueryDnsBody(Body):
+    """How DNS shows the query."""
+
+    ttl: str = field(name="TTL", default="")
+
+
+class QueryBody(Body):
+    """``POST /v1/query`` and ``PUT /v1/query/ID``. A definition that a read returned is accepted."""
+
+    ignored: ClassVar = frozenset({"createindex", "modifyindex"})
+
+    id: str = field(name="ID", default="")
+    name: str = ""
+    session: str = ""
+    token: str = ""
+    template: TemplateBody = field(default_factory=TemplateBody)
+    service: ServiceQueryBody = field(default_factory=ServiceQueryBody)
+    dns: QueryDnsBody = field(name="DNS", default_factory=QueryDnsBody)
+
+
+def query_from_body(body: bytes, query_id: str | None = None) -> PreparedQuery:
+    """The query in a body. ``query_id`` is the ID in the path, which counts instead of that in the body."""
+    wish = decode_body(body, QueryBody)
+    service = wish.service
+    return PreparedQuery(
+        id=wish.id if query_id is None else query_id,
+        name=wish.name,
+        session=wish.session,
+        token=wish.token,
+        template=QueryTemplate(wish.template.type, wish.template.regexp, wish.template.remove_empty_tags),
+        service=ServiceQuery(
+            service=service.service,
+            failover=QueryFailover(service.failover.nearest_n, tuple(service.failover.datacenters)),
+            only_passing=service.only_passing,
+            ignore_check_ids=tuple(service.ignore_check_ids),
+            near=service.near,
+            tags=tuple(service.tags),
+            node_meta=service.node_meta,
+            service_meta=service.service_meta,
+            connect=service.connect,
+        ),
+        dns_ttl=wish.dns.ttl,
+    )
+
+
+def limit_of(parameters: Parameters) -> int:
+    """The most instances of an answer; 0: all. A negative number means all too, as in Consul."""
+    text = parameters.get("limit")
+    if text and not _INTEGER.fullmatch(text):
+        raise HttpError(500, f'Bad limit: strconv.Atoi: parsing "{text}": invalid syntax')
+    return min(max(0, int(text[:20] or 0)), MAX_LIMIT)
+
+
+def asker_of(request: Request, node: str) -> Asker:
+    """Who executes a query. A proxy names its client in a header."""
+    forwarded = request.headers.get("x-forwarded-for", "").partition(",")[0].strip()
+    return Asker(agent=node, address=forwarded or request.client)

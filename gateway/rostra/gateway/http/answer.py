@@ -1,0 +1,122 @@
+"""An answer, and its bytes. All ways through the gateway encode their answers here, so the bytes cannot differ."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Sequence
+from email.utils import formatdate
+from http import HTTPStatus
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.rpc.rates import TRY_LATER
+from rostra.common.rpc.status import http_status
+from rostra.errors import Busy, RostraError
+
+Header: TypeAlias = tuple[bytes, bytes]
+
+JSON: Final[Header] = (b"Content-Type", b"application/json")
+TEXT: Final[Header] = (b"Content-Type", b"text/plain; charset=utf-8")
+ACL_POLICY: Final = b"X-Consul-Default-ACL-Policy"
+"""Sent with every answer, as in Consul since 1.9."""
+VARY: Final[Header] = (b"Vary", b"Accept-Encoding")
+
+KEEPS: Final = b""
+"""The ``Connection`` header for a connection that stays open: none, because this is the default of HTTP/1.1."""
+KEEPS_OLD: Final = b"Connection: keep-alive\r\n"
+"""The same for an HTTP/1.0 client that requested it."""
+CLOSES: Final = b"Connection: close\r\n"
+
+CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
+UNTIL_CLOSED: Final = b""
+"""Framing of a body of unknown length in HTTP/1.0, which has no chunks: the end of the connection ends the body."""
+
+_PHRASES: Final = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
+
+
+class HttpError(RostraError):
+    """An answer with this status and text. For cases where Consul's status differs from that of ``rostra.common.rpc.status``."""
+
+    def __init__(self, status: int, text: str, headers: Sequence[Header] = ()) -> None:
+        super().__init__(text)
+        self.status = status
+        self.headers = tuple(headers)
+
+
+class Answer(Struct, frozen=True):
+    """Status, headers and body. Date, length and connection headers are added when it is sent."""
+
+    status: int = 200
+    headers: Sequence[Header] = (VARY,)
+    body: bytes = b""
+
+
+class StreamedAnswer(Struct, frozen=True):
+    """An answer of unknown length, sent in chunks until the client disconnects or the chunks end. With ``has_end``, an error in the middle
+    breaks the connection, because an incomplete answer must not look complete."""
+
+    headers: Sequence[Header]
+    chunks: AsyncIterator[bytes]
+    has_end: bool = False
+
+
+FILTERED: Final[Header] = (b"X-Consul-Results-Filtered-By-ACLs", b"true")
+"""Sent if the answer lacks entries that the token may not read."""
+DONE: Final = Answer()
+"""Consul's answer to a successful write to the agent: 200 without a body."""
+
+
+def json_answer(body: bytes, *, status: int = 200, headers: Sequence[Header] = ()) -> Answer:
+    """JSON that is encoded already."""
+    return Answer(status, (JSON, VARY, *headers), body)
+
+
+def text_answer(status: int, text: str, headers: Sequence[Header] = ()) -> Answer:
+    """One line of text for a person. Consul's clients compare these texts."""
+    return Answer(status, (TEXT, VARY, *headers), text.encode(errors="replace"))
+
+
+def error_answer(error: RostraError) -> Answer:
+    """The text of the error as plain text, as in Consul (https://developer.hashicorp.com/consul/api-docs/api-structure)."""
+    match error:
+        case HttpError():
+            return text_answer(error.status, str(error), error.headers)
+        case Busy():
+            status = 503 if str(error) == TRY_LATER else http_status(error)
+            return text_answer(status, str(error), ((b"Retry-After", str(max(1, round(error.retry_after_s))).encode()),))
+        case _:
+            return text_answer(http_status(error), str(error))
+
+
+class Date:
+    """The value of the Date header, formatted at most once a second."""
+
+    def __init__(self) -> None:
+        self._second = 0
+        self._text = b""
+
+    def now(self) -> bytes:
+        """Returns the same object within one second."""
+        second = int(time.time())
+        if second != self._second:
+            self._second, self._text = second, formatdate(second, usegmt=True).encode()
+        return self._text
+
+
+def length_header(length: int) -> bytes:
+    return b"Content-Length: %d\r\n" % length
+
+
+def encode_head(status: int, headers: Sequence[Header], date: bytes, framing: bytes, connection: bytes) -> bytes:
+    """Status line and headers. ``framing`` is the header that says where the body ends, ``connection`` the ``Connection`` header."""
+    parts = [_PHRASES.get(status) or f"HTTP/1.1 {status} \r\n".encode()]
+    for name, value in headers:
+        parts += (name, b": ", value, b"\r\n")
+    parts += (b"Date: ", date, b"\r\n", framing, connection, b"\r\n")
+    return b"".join(parts)
+
+
+def encode(answer: Answer, date: bytes, connection: bytes = KEEPS) -> bytes:
+    """The whole answer in wire format."""
+    return encode_head(answer.status, answer.headers, date, length_header(len(answer.body)), connection) + answer.body

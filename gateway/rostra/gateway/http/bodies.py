@@ -1,0 +1,220 @@
+"""Decodes the JSON bodies of writes.
+
+Field names match in any case, with or without underscores. A null field counts as absent; a null in a list or map is an empty value. An
+unknown field is refused by name. Unlike in Consul, nothing may follow the JSON value. Lists and objects are counted before they are
+converted (``rostra.common.model.list_limits``).
+"""
+
+from __future__ import annotations
+
+import types
+import typing
+from collections.abc import Mapping, Set
+from functools import lru_cache
+from typing import Any, ClassVar, Final, TypeVar
+
+import msgspec
+
+from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, Count
+from rostra.errors import BadRequest
+from rostra.gateway.http.answer import HttpError
+
+
+class Body(msgspec.Struct, rename="pascal", forbid_unknown_fields=True):
+    """A JSON object of a write. The class variables name fields in lower case, without underscores."""
+
+    aliases: ClassVar[Mapping[str, str]] = {}
+    """Other names of fields. The proper name has precedence, unless its value is empty."""
+    ignored: ClassVar[Set[str]] = frozenset()
+    """Fields that reads show and that a write cannot set."""
+    unserved: ClassVar[Mapping[str, str]] = {}
+    """Fields of other Consul versions, each with the text of its refusal. They are accepted if empty or ``default``."""
+    null_is_empty: ClassVar[Set[str]] = frozenset()
+    """Proper names of fields for which null is an empty value, unlike an absent field."""
+    max_items: ClassVar[Mapping[str, int]] = {}
+    """Lists with a lower limit than the usual one, if this object is the whole body."""
+
+
+T = TypeVar("T")
+
+_CONTAINERS: Final = (dict, list)
+_HINT: Final = "Request decode failed: "
+_NAME_LENGTH: Final = 64
+"""Characters of a field's name that an error repeats."""
+
+
+class _BadBodyError(Exception):
+    """The text says what is wrong with the body."""
+
+
+def decode_body(body: bytes, kind: type[T], hint: str = _HINT) -> T:
+    """Decodes ``body`` as a ``kind``, which is a ``Body`` or a list of them. Raises 400 that names the wrong field. A kind with
+    ``forbid_unknown_fields`` refuses other fields. ``hint`` begins the error text and differs between endpoints. Raises 413
+    that names a list with too many items."""
+    try:
+        if len(body) > LOWEST_LIMIT and sum(map(body.count, b",[{")) > LOWEST_LIMIT:  # each item follows one of these
+            _count_items(body, getattr(kind, "max_items", {}))
+        if (usual := _decode_usual(body, kind)) is not None:
+            return usual
+        return _decoded(body, kind)
+    except _BadBodyError as error:
+        raise HttpError(400, f"{hint}{error}") from None
+    except RecursionError:
+        raise HttpError(400, f"{hint}nested too deeply") from None
+
+
+def _count_items(body: bytes, max_items: Mapping[str, int]) -> None:
+    """Raises 413 if the body has too many items. Counts also in fields that are ignored, because the conversion looks into some of them."""
+    count = Count()
+
+    def visit(value: dict[str, Any] | list[Any], path: str, limit: int) -> None:
+        count.add(path or "the body", len(value), limit)
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            if item and type(item) in _CONTAINERS:
+                if isinstance(key, int):
+                    visit(item, f"{path}[{key}]", MAX_ITEMS)
+                elif path:
+                    visit(item, f"{path}.{key[:_NAME_LENGTH]}", MAX_ITEMS)
+                else:
+                    visit(item, key[:_NAME_LENGTH], max_items.get(_plain(key), MAX_ITEMS))
+
+    try:
+        if type(whole := _parsed(body)) in _CONTAINERS:
+            visit(whole, "", MAX_ITEMS)
+    except BadRequest as error:
+        raise HttpError(413, str(error)) from None
+
+
+_UNUSUAL: Final = (b"null", b"Definition", b"\\")
+"""A null can stand for an empty value. A ``Definition`` ignores unknown fields, and so also known ones in another spelling. An escaped name
+can be either."""
+_decoders: Final[dict[type[Any], msgspec.json.Decoder[Any]]] = {}
+
+
+def _decode_usual(body: bytes, kind: type[T]) -> T | None:
+    """Decodes a body whose fields all have their proper names, in a quarter of the time. None for any other or wrong body, and for a kind
+    that ignores unknown fields: it would ignore known ones in another spelling too."""
+    config = getattr(kind, "__struct_config__", None)
+    if config is None or not config.forbid_unknown_fields or any(each in body for each in _UNUSUAL):
+        return None
+    try:
+        body.decode()
+        decoder = _decoders.get(kind) or _decoders.setdefault(kind, msgspec.json.Decoder(kind))
+        usual: T = decoder.decode(body)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        return None
+    return usual
+
+
+def _parsed(body: bytes) -> Any:
+    if not body.strip():
+        raise _BadBodyError("EOF")
+    try:
+        raw = msgspec.json.decode(body)
+        body.decode()
+    except msgspec.DecodeError as error:
+        text = "unexpected EOF" if "truncated" in str(error) else str(error)
+        raise _BadBodyError(text) from None
+    except UnicodeDecodeError:
+        raise _BadBodyError("not UTF-8") from None
+    return raw
+
+
+def _decoded(body: bytes, kind: type[T]) -> T:
+    raw = _parsed(body)
+    if raw is None:
+        raw = _zero(kind)
+    try:
+        return msgspec.convert(_canonical(raw, kind), kind)
+    except msgspec.ValidationError as error:
+        raise _BadBodyError(str(error).replace(" - at `$.", " at `").replace(" - at `$`", "").replace(" - at `$[", " at `[")) from None
+
+
+@lru_cache
+def _fields(kind: type[Body]) -> Mapping[str, tuple[str, Any]]:
+    """Proper name and type of each field, by its proper name and by its plain one."""
+    fields = {field.encode_name: (field.encode_name, field.type) for field in msgspec.structs.fields(kind)}
+    return fields | {_plain(name): field for name, field in fields.items()}
+
+
+def _plain(name: str) -> str:
+    """The name in lower case, without underscores."""
+    return name.lower().replace("_", "")
+
+
+@lru_cache
+def _bare(kind: Any) -> Any:
+    """The type without ``None``, ``UnsetType`` and annotations."""
+    while True:
+        origin = typing.get_origin(kind)
+        if origin in (typing.Union, types.UnionType):
+            kind = next(part for part in typing.get_args(kind) if part is not type(None) and part is not msgspec.UnsetType)
+        elif origin is typing.Annotated:
+            kind = typing.get_args(kind)[0]
+        else:
+            return kind
+
+
+@lru_cache
+def _inner(kind: Any) -> Any:
+    """The type of the items of a list or of the values of a map; None if it is not declared."""
+    return next(iter(typing.get_args(kind)[-1:]), None)
+
+
+def _zero(kind: Any) -> object:
+    """The empty value of a type, which replaces a null in a list or map."""
+    bare = _bare(kind)
+    if isinstance(bare, type) and issubclass(bare, msgspec.Struct):
+        return {}
+    return (typing.get_origin(bare) or bare)()
+
+
+def _canonical(value: object, kind: Any) -> object:
+    """``value`` with the field names of ``kind`` and without nulls. Values of a wrong type stay, for the conversion to refuse."""
+    if type(value) not in _CONTAINERS:
+        return value
+    kind = _bare(kind)
+    if isinstance(value, list):
+        inner = _inner(kind)
+        return value if inner is None or inner is Any else [_zero(inner) if item is None else _canonical(item, inner) for item in value]
+    assert isinstance(value, dict)
+    if isinstance(kind, type) and issubclass(kind, Body):
+        return _object(value, kind)
+    inner = _inner(kind)
+    if inner is None or inner is Any:
+        return value
+    return {key: _zero(inner) if item is None else _canonical(item, inner) for key, item in value.items()}
+
+
+def _object(value: dict[str, object], kind: type[Body]) -> dict[str, object]:
+    """A JSON object with the field names of ``kind``. Refuses other fields, unless they are ignored or have no effect."""
+    fields, found, others = _fields(kind), dict[str, object](), []
+    for key, item in value.items():
+        field = fields.get(key) or fields.get(_plain(key))
+        if field is None:
+            others.append(key)
+        elif item is not None:
+            found[field[0]] = _canonical(item, field[1]) if type(item) in _CONTAINERS else item
+        elif field[0] in kind.null_is_empty:
+            found[field[0]] = _zero(field[1])
+    for key in others if kind.__struct_config__.forbid_unknown_fields else ():
+        name, item = _plain(key), value[key]
+        if name in kind.aliases:
+            own_name, own_type = fields[kind.aliases[name]]
+            if item is not None and not found.get(own_name):
+                found[own_name] = _canonical(item, own_type)
+        elif name in kind.unserved:
+            if not _has_no_effect(item):
+                raise _BadBodyError(f'"{key}" is not served: {kind.unserved[name]}')
+        elif name not in kind.ignored:
+            raise _BadBodyError(f'json: unknown field "{key}"')
+    return found
+
+
+def _has_no_effect(value: object) -> bool:
+    """Whether a field of another Consul version is empty or ``default``."""
+    if isinstance(value, dict):
+        return all(map(_has_no_effect, value.values()))
+    if isinstance(value, list):
+        return all(map(_has_no_effect, value))
+    return not value or value == "default"

@@ -1,0 +1,71 @@
+"""gzip, for clients that accept it (RFC 9110, section 12.5.3)."""
+
+from __future__ import annotations
+
+import asyncio
+import zlib
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from rostra.gateway.http.answer import Answer, Header
+
+MIN_BYTES: Final = 1024
+"""Smaller bodies fit into one packet and are not compressed. Consul compresses everything."""
+LARGE_BYTES: Final = 256 * 1024
+"""Compressing a larger body takes milliseconds, so it is done in a thread (zlib releases the GIL)."""
+
+GZIP: Final[Header] = (b"Content-Encoding", b"gzip")
+BEST: Final = 9
+"""For what is compressed once and sent often."""
+_LEVEL: Final = 1
+_GZIP_FORMAT: Final = 31
+_RAW_FORMAT: Final = -15
+_THREAD: Final = ThreadPoolExecutor(1, "gateway-gzip")
+
+
+def accepts_gzip(value: str) -> bool:
+    """Whether ``Accept-Encoding`` allows gzip."""
+    for part in value.split(","):
+        name, _, parameters = part.partition(";")
+        if name.strip().lower() in ("gzip", "*"):
+            quality = parameters.replace(" ", "").lower()
+            return quality not in ("q=0", "q=0.0", "q=0.00", "q=0.000")
+    return False
+
+
+def compress(body: bytes) -> bytes:
+    """Compresses a body. Equal bodies give equal bytes."""
+    packer = zlib.compressobj(_LEVEL, wbits=_GZIP_FORMAT)
+    return packer.compress(body) + packer.flush()
+
+
+async def compress_part(text: bytes) -> bytes:
+    """Compresses a part of a stream. It ends at a whole byte, and refers to nothing before it."""
+    if len(text) < LARGE_BYTES:
+        return part(text)
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, part, text)
+
+
+def part(text: bytes, level: int = _LEVEL) -> bytes:
+    """The work of ``compress_part``."""
+    packer = zlib.compressobj(level, wbits=_RAW_FORMAT)
+    return packer.compress(text) + packer.flush(zlib.Z_SYNC_FLUSH)
+
+
+async def compress_large(body: bytes) -> bytes:
+    """Compresses a body in the thread."""
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, compress, body)
+
+
+def is_worth_it(headers: Sequence[Header], body: bytes) -> bool:
+    """Whether to compress an answer for a client that accepts it."""
+    return len(body) >= MIN_BYTES and not any(name == b"Content-Encoding" for name, _ in headers)
+
+
+async def compressed(answer: Answer) -> Answer:
+    """The answer, compressed if ``is_worth_it``."""
+    if not is_worth_it(answer.headers, answer.body):
+        return answer
+    body = compress(answer.body) if len(answer.body) < LARGE_BYTES else await compress_large(answer.body)
+    return Answer(answer.status, (GZIP, *answer.headers), body)

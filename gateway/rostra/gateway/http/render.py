@@ -1,0 +1,34 @@
+"""Answers with JSON, for endpoints that are not catalog reads."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.gateway.http.answer import Answer, Header, HttpError, json_answer
+from rostra.gateway.http.encoding import encode_json, indent_json
+from rostra.gateway.http.request import Request
+from rostra.gateway.settings import GatewaySettings
+
+
+def required(name: str, what: str) -> str:
+    """Returns a name from the path. Raises 400 with Consul's text if it is empty."""
+    if not name:
+        raise HttpError(400, f"Missing {what}")
+    return name
+
+
+def is_pretty(request: Request, settings: GatewaySettings) -> bool:
+    """Whether to indent the answer: with ``?pretty``, whatever its value, and always in a development agent."""
+    return settings.pretty or "pretty" in request.parameters
+
+
+def render_json(request: Request, value: object, settings: GatewaySettings, *, status: int = 200) -> Answer:
+    """An answer with ``value`` as JSON. For endpoints that are not catalog reads."""
+    return render_encoded(request, encode_json(value), settings, status=status)
+
+
+def render_encoded(
+    request: Request, body: bytes, settings: GatewaySettings, *, status: int = 200, headers: Sequence[Header] = ()
+) -> Answer:
+    """An answer with a body that is JSON on one line already."""
+    return json_answer(indent_json(body) if is_pretty(request, settings) else body, status=status, headers=headers)

@@ -1,0 +1,230 @@
+"""A parsed request, and the parameters that all reads share.
+
+https://developer.hashicorp.com/consul/api-docs/features/consistency and …/features/blocking
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Final
+from urllib.parse import parse_qs, unquote_to_bytes, urlencode
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.consistency import Consistency
+from rostra.common.views.callers import EVERYBODY, Rights
+from rostra.gateway.http.answer import HttpError
+from rostra.gateway.http.heads import BAD_ESCAPE
+
+MAX_INDEX: Final = 2**64 - 1
+_TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})
+_FALSE: Final = frozenset({"0", "f", "F", "FALSE", "false", "False"})
+
+READ_PARAMETERS: Final = ("dc", "stale", "consistent", "leader", "max_stale", "index", "wait", "filter", "pretty", "token")
+"""Query parameters of every catalog and health read."""
+
+
+class Parameters:
+    """The query string. A name may occur several times. Without ``=`` its value is empty. Raises 400 for an invalid percent-escape."""
+
+    __slots__ = ("_values",)
+
+    def __init__(self, query: str = "") -> None:
+        if "%" in query and (bad := BAD_ESCAPE.search(query.encode("latin-1"))):
+            raise HttpError(400, f'Bad request: invalid URL escape "{bad[0].decode("latin-1")}" in the query')
+        self._values: Mapping[str, Sequence[str]] = parse_qs(query, keep_blank_values=True) if query else {}
+
+    def __bool__(self) -> bool:
+        return bool(self._values)
+
+    def __contains__(self, name: str) -> bool:
+        return name in self._values
+
+    def get(self, name: str, default: str = "") -> str:
+        """The first value of a name."""
+        values = self._values.get(name)
+        return values[0] if values else default
+
+    def all(self, name: str) -> Sequence[str]:
+        """All values of a name, in order."""
+        return self._values.get(name, ())
+
+    def encoded(self) -> str:
+        """All parameters in order of name, encoded as Consul shows them."""
+        return urlencode(sorted(self._values.items()), doseq=True)
+
+
+NO_PARAMETERS: Final = Parameters()
+
+
+class Request(Struct, frozen=True):
+    """One request. ``tail`` is the rest of the path after the prefix of the route, percent-decoded. ``raw_path`` is the path as the client
+    wrote it. Header names are in lower case. For a route that streams its body, ``stream`` yields the body and ``body`` is empty.
+    ``secret`` is the token that the request acts for, and ``rights`` what it may do."""
+
+    method: str = "GET"
+    path: str = ""
+    tail: str = ""
+    parameters: Parameters = NO_PARAMETERS
+    headers: Mapping[str, str] = {}
+    body: bytes = b""
+    client: str = ""
+    raw_path: bytes = b""
+    stream: AsyncIterator[bytes] | None = None
+    secret: str = ""
+    rights: Rights = EVERYBODY
+
+    def acting(self, secret: str, rights: Rights) -> Request:
+        """The request with the rights of its token."""
+        return replace(self, secret=secret, rights=rights)
+
+
+def clean_path(raw_path: bytes) -> bytes:
+    """Removes empty, ``.`` and ``..`` segments. A slash at the end stays.
+
+    It looks at the path before it is decoded, because escaped characters belong to a name. Consul decodes first, and so has no URL for a
+    service called ``/lead`` or ``a//b``.
+    """
+    if b"//" not in raw_path and b"/." not in raw_path:
+        return raw_path
+    clean = posixpath.normpath(b"/" + raw_path.lstrip(b"/"))
+    return clean + b"/" if raw_path.endswith(b"/") and clean != b"/" else clean
+
+
+def accepted_types(headers: Mapping[str, str]) -> Sequence[str]:
+    """The media types in ``Accept``, in their order, with parameters and without spaces."""
+    return ["".join(each.split()).lower() for each in headers.get("accept", "").split(",")]
+
+
+def prefers_text(headers: Mapping[str, str]) -> bool:
+    """Whether ``Accept`` names plain text first. Clients that want JSON often name it as a later choice."""
+    return accepted_types(headers)[0].partition(";")[0] == "text/plain"
+
+
+def decode_path(raw: bytes) -> str:
+    """Decodes the percent-encoding of a path once. ``%2F`` becomes a slash like any other, as in Consul."""
+    return unquote_to_bytes(raw).decode(errors="replace") if b"%" in raw else raw.decode(errors="replace")
+
+
+class ReadOptions(Struct, frozen=True):
+    """Consistency and blocking of a read. With ``index`` 0 it does not block."""
+
+    consistency: Consistency
+    cached: bool
+    index: int
+    wait_s: float
+
+
+def read_options(parameters: Parameters, *, default_wait_s: float, max_wait_s: float) -> ReadOptions:
+    """Parses the parameters that all reads share. Raises 400 with Consul's text for contradictory or invalid ones."""
+    wait_s, index = _wait(parameters), _index(parameters)
+    stale, consistent, cached = ("stale" in parameters, "consistent" in parameters, "cached" in parameters)
+    if stale and consistent:
+        raise HttpError(400, "Cannot specify ?stale with ?consistent, conflicting semantics.")
+    if cached and consistent:
+        raise HttpError(400, "Cannot specify ?cached with ?consistent, conflicting semantics.")
+    _max_stale(parameters)
+    consistency = Consistency.STALE if stale else Consistency.CONSISTENT if consistent else Consistency.DEFAULT
+    return ReadOptions(consistency, cached, index, min(wait_s if wait_s > 0 else default_wait_s, max_wait_s))
+
+
+def check_read_parameters(request: Request) -> None:
+    """Refuses contradictory or invalid parameters of a read that does not use them."""
+    if request.parameters:
+        read_options(request.parameters, default_wait_s=0.0, max_wait_s=0.0)
+
+
+def _wait(parameters: Parameters) -> float:
+    text = parameters.get("wait")
+    try:
+        return parse_duration(text) if text else 0.0
+    except ValueError:
+        raise HttpError(400, "Invalid wait time") from None
+
+
+def _index(parameters: Parameters) -> int:
+    text = parameters.get("index")
+    index = parse_index(text) if text else 0
+    if index is None:
+        raise HttpError(400, "Invalid index")
+    return index
+
+
+def parse_index(text: str) -> int | None:
+    """Parses a log index in decimal digits, at most 2^64-1. Returns None for any other text."""
+    digits = text.lstrip("0") or text[:1]
+    if not (digits.isascii() and digits.isdigit() and len(digits) <= len(str(MAX_INDEX))):
+        return None
+    index = int(digits)
+    return index if index <= MAX_INDEX else None
+
+
+def _max_stale(parameters: Parameters) -> None:
+    """Checks ``max_stale`` and ignores it: a view is at most one message behind, and the LastContact header shows its age."""
+    text = parameters.get("max_stale")
+    try:
+        if text:
+            parse_duration(text)
+    except ValueError:
+        raise HttpError(400, f'Invalid max_stale value "{text}"') from None
+
+
+def is_passing_only(parameters: Parameters) -> bool:
+    """Whether ``?passing`` is set; without a value it is (https://developer.hashicorp.com/consul/api-docs/health#passing)."""
+    if "passing" not in parameters:
+        return False
+    text = parameters.get("passing")
+    if text and text not in _TRUE | _FALSE:
+        raise HttpError(400, "Invalid value for ?passing")
+    return not text or text in _TRUE
+
+
+_PARTITION: Final = '"{}" - Partitions are a Consul Enterprise feature'
+
+
+def check_partition(request: Request) -> None:
+    """Refuses a request for another partition or a peered cluster, because the nodes and services of this cluster would be a wrong
+    answer."""
+    if request.headers.get("x-consul-partition", "") not in ("", "default"):
+        raise HttpError(400, f"Bad request: Invalid header: {_PARTITION.format('X-Consul-Partition')}")
+    if not request.parameters:
+        return
+    if request.parameters.get("partition") not in ("", "default"):
+        raise HttpError(400, f"Bad request: Invalid query parameter: {_PARTITION.format('partition')}")
+    if request.parameters.get("sg"):
+        raise HttpError(400, 'Bad request: Invalid query parameter: "sg" - Sameness groups are a Consul Enterprise feature')
+    if request.parameters.get("peer"):
+        raise HttpError(400, 'Bad request: Invalid query parameter: "peer" - this version of rostra does not have cluster peering yet')
+
+
+def check_namespace(request: Request) -> None:
+    """Refuses a request for another namespace, with Consul's text. There is only one namespace, and it must not be read or written
+    instead."""
+    if request.headers.get("x-consul-namespace"):
+        raise HttpError(400, 'Bad request: Invalid header: "X-Consul-Namespace" - Namespaces are a Consul Enterprise feature')
+    if request.parameters and request.parameters.get("ns"):
+        raise HttpError(400, 'Bad request: Invalid query parameter: "ns" - Namespaces are a Consul Enterprise feature')
+
+
+def required_flag(parameters: Parameters, name: str) -> bool:
+    """The value of a flag that is required, like ``enable`` of maintenance."""
+    if name not in parameters:
+        raise HttpError(400, f"Missing value for {name}")
+    text = parameters.get(name)
+    if text not in _TRUE | _FALSE:
+        raise HttpError(400, f'Invalid value for {name}: "{text}"')
+    return text in _TRUE
+
+
+def is_set(parameters: Parameters, name: str) -> bool:
+    """Whether a flag is set: with any value that does not mean false, or without a value."""
+    return name in parameters and parameters.get(name) not in _FALSE
+
+
+def node_meta(parameters: Parameters) -> tuple[tuple[str, str], ...]:
+    """The pairs of ``node-meta=KEY:VALUE``, which may be repeated. A node must match all of them."""
+    pairs = (text.partition(":") for text in parameters.all("node-meta"))
+    return tuple((key, value) for key, _, value in pairs)

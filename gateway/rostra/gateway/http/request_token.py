@@ -1,0 +1,28 @@
+"""The token that a request carries (https://developer.hashicorp.com/consul/api-docs/api-structure#authentication)."""
+
+from __future__ import annotations
+
+import secrets
+from typing import Final
+
+from rostra.common.model.secret import is_secret
+from rostra.gateway.http.request import Request
+
+NO_SUCH_TOKEN: Final = secrets.token_hex()
+"""Stands for text that cannot be a secret. On its way to another process such text would lose its blanks, or not be sent at all."""
+
+
+def request_token(request: Request) -> str:
+    """The secret in ``?token=``, else in ``X-Consul-Token``, else in ``Authorization: Bearer``; empty if there is none. Other schemes of
+    authorization are ignored, because they can belong to a proxy."""
+    text = _sent(request)
+    return text if is_secret(text) else NO_SUCH_TOKEN
+
+
+def _sent(request: Request) -> str:
+    if token := request.parameters.get("token"):
+        return token
+    if token := request.headers.get("x-consul-token", "").strip():
+        return token
+    scheme, _, credentials = request.headers.get("authorization", "").strip().partition(" ")
+    return credentials.strip() if scheme.lower() == "bearer" else ""

@@ -1,0 +1,10 @@
+"""Reads from the views: cached answers and blocking queries.
+
+``lookup``      the topics that an answer needs, and how it is made from them
+``read``        a prepared read; ``key_get`` is one of a single key, ``key_values`` the JSON of keys
+``batches``     reads that share a barrier
+``reads``       the answer to a read: cached, rendered at once, or in slices
+``resultsets``  the current answer to each read, and its index
+``slices``      renders slow answers without blocking the loop
+``parking``     blocking queries that wait
+"""

@@ -1,0 +1,73 @@
+"""Reads that share a barrier because they arrived in the same turn of the event loop (docs/architecture.md, "A read").
+
+A batch closes at the end of the turn. Only then is the barrier requested, so it is valid for every read of the batch. A leader in this
+process returns the barrier within the call, and the whole batch is answered at once: a request takes one turn of the loop, no task and no
+future. If that is not possible, each read waits for the barrier that the hub shares among all reads.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.views.barriers import Barrier
+from rostra.common.views.reader import BarrierReader
+from rostra.gateway.reads.read import Read
+
+
+class Waiting(Protocol):
+    """A request in a batch. ``shared_read`` is its read, if all requests for this read get the same bytes; else None."""
+
+    @property
+    def shared_read(self) -> Read | None: ...
+
+    def write(self, encoded: bytes) -> None: ...
+
+    def answer_from_views(self, barrier: Barrier | None) -> None: ...
+
+    def await_barrier(self) -> None: ...
+
+    def fail(self, error: Exception) -> None: ...
+
+
+class Batch:
+    """Collects the reads of one consistency. ``cached_response`` returns the whole response to a read, or empty bytes."""
+
+    def __init__(self, reader: BarrierReader, cached_response: Callable[[Read, Barrier], bytes], consistency: Consistency) -> None:
+        self._reader = reader
+        self._cached_response = cached_response
+        self._consistency = consistency
+        self._filling: list[Waiting] = []
+
+    def join(self, cycle: Waiting) -> None:
+        """Adds a request. At the end of this turn it is answered, or told to wait for the shared barrier."""
+        if not self._filling:
+            asyncio.get_running_loop().call_soon(self._close)
+        self._filling.append(cycle)
+
+    def _close(self) -> None:
+        batch, self._filling = self._filling, []
+        barrier = self._reader.barrier_at_once(self._consistency, len(batch))
+        if barrier is None:
+            for cycle in batch:
+                cycle.await_barrier()
+        else:
+            self._answer(batch, barrier)
+
+    def _answer(self, batch: list[Waiting], barrier: Barrier) -> None:
+        """Answers the batch. Nothing else runs meanwhile, so equal reads get the same bytes."""
+        answers: dict[Read | None, bytes] = {}
+        for cycle in batch:
+            read = cycle.shared_read
+            try:
+                encoded = answers.get(read)
+                if encoded is None:
+                    encoded = answers[read] = b"" if read is None else self._cached_response(read, barrier)
+                if encoded:
+                    cycle.write(encoded)
+                else:
+                    cycle.answer_from_views(barrier)
+            except Exception as error:  # a defect affects only the request that met it, not the others in the batch
+                cycle.fail(error)

@@ -1,0 +1,83 @@
+"""The JSON of keys, and the answers that show them (https://developer.hashicorp.com/consul/api-docs/kv#read-key).
+
+An answer is made in two steps. The *body* has everything that the answer depends on; it is empty if there is no such key. ``…_answer``
+makes the answer of it. So a blocking query wakes exactly when the body changes.
+"""
+
+from __future__ import annotations
+
+import re
+from binascii import b2a_base64
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.common.model.keys import KeyValue
+from rostra.gateway.http.answer import VARY, Answer, Header, json_answer
+from rostra.gateway.http.encoding import encode_json, indent_json, join_list
+
+RAW: Final[tuple[Header, ...]] = (
+    (b"Content-Type", b"text/plain"),
+    (b"Content-Security-Policy", b"sandbox"),
+    (b"X-Content-Type-Options", b"nosniff"),
+    VARY,
+)
+"""The type is never guessed: a browser must not run what somebody stored (CVE-2020-25864)."""
+
+_NOT_UTF8: Final = re.compile("[\udc80-\udcff]")
+
+
+def key_name(key: bytes) -> bytes:
+    """The key as a JSON string. Each byte that is not UTF-8 becomes U+FFFD, escaped as in Consul."""
+    try:
+        return encode_json(key.decode())
+    except UnicodeDecodeError:
+        text = _NOT_UTF8.sub("\ufffd", key.decode(errors="surrogateescape"))
+        return encode_json(text).replace("\ufffd".encode(), b"\\ufffd")
+
+
+def key_json(record: KeyValue) -> bytes:
+    """The record of a key. An empty value is null; ``Session`` is there only while the key is locked."""
+    value = b'"%b"' % b2a_base64(record.value, newline=False) if record.value else b"null"
+    session = b'"Session":%b,' % encode_json(record.session) if record.session else b""
+    return b'{"LockIndex":%d,"Key":%b,"Flags":%d,"Value":%b,%b"CreateIndex":%d,"ModifyIndex":%d}' % (
+        record.lock_index,
+        key_name(record.key),
+        record.flags,
+        value,
+        session,
+        record.create_index,
+        record.modify_index,
+    )
+
+
+def cut_name(key: bytes, prefix: bytes, separator: bytes) -> bytes:
+    """The key up to the first separator behind the prefix. An empty separator cuts nothing."""
+    end = key.find(separator, len(prefix)) if separator else -1
+    return key if end < 0 else key[: end + len(separator)]
+
+
+def list_body(records: Sequence[bytes]) -> bytes:
+    """The body of an answer with these records."""
+    return join_list(records) if records else b""
+
+
+def list_answer(body: bytes, pretty: bool, headers: Sequence[Header]) -> Answer:
+    """The answer with a list, or 404 without a body if there is none."""
+    if not body:
+        return Answer(404, (VARY, *headers))
+    return json_answer(indent_json(body) if pretty else body, headers=headers)
+
+
+def raw_body(record: KeyValue) -> bytes:
+    """The value behind a line with what the headers show. Without this line, a new session or flag would wake nobody."""
+    return b"%d %d %b\n%b" % (record.flags, record.lock_index, record.session.encode(), record.value)
+
+
+def raw_answer(body: bytes, _pretty: bool, headers: Sequence[Header]) -> Answer:
+    """The answer with the value itself, or 404 without a body. Consul shows flags and session only in JSON."""
+    if not body:
+        return Answer(404, (VARY, *headers))
+    shown, _, value = body.partition(b"\n")
+    flags, lock_index, session = shown.split(b" ", 2)
+    locked = ((b"X-Rostra-Session", session),) if session else ()
+    return Answer(200, (*RAW, *headers, (b"X-Rostra-Flags", flags), (b"X-Rostra-Lock-Index", lock_index), *locked), value)

@@ -1,0 +1,65 @@
+"""A read as a pure function: which topics its answer needs, and how the JSON is made from their views.
+
+Lookups are compared by topics and key. Two requests for which both are equal get the same bytes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from typing import NamedTuple, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.topics import Topic, Value
+from rostra.common.views.view import View
+from rostra.gateway.http.answer import Answer, Header
+
+Views: TypeAlias = Sequence[View]
+Record: TypeAlias = Value
+Match: TypeAlias = Callable[[Record], bool]
+"""A filter expression, compiled for the type of record that the endpoint lists."""
+
+
+class Row(NamedTuple):
+    """An item of a list: the record for the filter, the name of its node, and its JSON."""
+
+    record: Record
+    node: str
+    encoded: bytes
+
+
+class Lookup(Struct, frozen=True):
+    """One read. ``rows`` selects the items by every condition except the filter. ``shape`` joins encoded rows into the answer.
+
+    ``whole`` is a faster way to the same answer if there are no conditions.
+    """
+
+    topics: tuple[Topic, ...]
+    key: Hashable
+    rows: Callable[[Views], Iterable[Row]]
+    shape: Callable[[Views, list[bytes]], bytes]
+    whole: Callable[[Views], bytes] | None = None
+    nearness: bool = False
+    """Whether ``?near`` sorts the answer."""
+    is_heavy: bool = False
+    """Whether a long answer is rendered in slices after every change. For others, only the first time takes long."""
+    present: Callable[[bytes, bool, Sequence[Header]], Answer] | None = None
+    """Makes the HTTP answer from the rendered one, for endpoints that do not simply show it as JSON. The arguments are the rendered answer,
+    whether to indent it, and the headers with its index."""
+
+    def render(self, views: Views, match: Match | None = None, near: Callable[[str], float] | None = None) -> bytes:
+        """The answer. ``near`` returns the distance of a node."""
+        if self.whole is not None and match is None and near is None:
+            return self.whole(views)
+        return self.put_together(views, [row for row in self.rows(views) if match is None or match(row.record)], near)
+
+    def steps(self, views: Views, match: Match | None) -> Iterator[Row | None]:
+        """Yields the rows for ``render``, and None for each row that the filter excludes. So the caller can pause after every row."""
+        for row in self.rows(views):
+            yield row if match is None or match(row.record) else None
+
+    def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
+        """The answer from the selected rows."""
+        if near is not None and self.nearness:
+            rows.sort(key=lambda row: near(row.node))
+        return self.shape(views, [row.encoded for row in rows])

@@ -1,0 +1,135 @@
+"""Parked blocking queries. They wait without a task of their own: one task watches for all queries that wait for the same answer.
+
+A parked query consists of its connection, a deadline and an entry in a set. When the answer changes, all its queries get the same bytes.
+This is done in slices of a millisecond, so that thousands of queries do not block the loop.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.views.reader import Reading
+from rostra.errors import RostraError
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.reads.resultsets import ResultSet
+from rostra.gateway.reads.slices import is_quick
+
+LOOK_AGAIN_S: Final = 600.0
+"""Interval at which the watch of an answer is renewed. Nothing depends on it."""
+RETRY_S: Final = 0.25
+"""Pause after the views could not be watched: no snapshot was ever received, or too many topics are subscribed."""
+
+
+Wake = Callable[[Reading | None, dict[Read, bytes]], None]
+"""Called once: with the reading for which a query is due, or None if its time is up, and with the responses that were sent in the same
+slice. The callback may reuse them and add its own."""
+
+
+class Parked:
+    """One parked query."""
+
+    __slots__ = ("_lot", "_wake", "index")
+
+    def __init__(self, lot: _Lot, index: int, wake: Wake) -> None:
+        self.index = index
+        self._lot = lot
+        self._wake = wake
+
+    def end(self, reading: Reading | None, answers: dict[Read, bytes]) -> None:
+        """Ends the parking and wakes the query."""
+        self.leave()
+        self._wake(reading, answers)
+
+    def leave(self) -> None:
+        """Ends the parking without waking the query, because the client is gone."""
+        self._lot.remove(self)
+
+
+class _Lot:
+    """All queries that wait for one answer."""
+
+    def __init__(self, parking: Parking, read: Read) -> None:
+        self._parking = parking
+        self._read = read
+        self._results: ResultSet = read.results
+        self._parked: set[Parked] = set()
+        self._watch: asyncio.Task[None] | None = None
+
+    def add(self, parked: Parked) -> None:
+        self._parked.add(parked)
+        if self._watch is None:
+            self._watch = self._parking.spawn(self._run())
+
+    def remove(self, parked: Parked) -> None:
+        self._parked.discard(parked)
+        self._parking.left(parked)
+        if not self._parked:
+            self.close()
+
+    def close(self) -> None:
+        """Ends the watch when no query is left."""
+        self._parking.forget(self._results)
+        watch, self._watch = self._watch, None  # breaks a reference cycle: a cancelled task holds its frames, which hold this object
+        if watch is not None and watch is not asyncio.current_task():
+            watch.cancel()
+
+    async def _run(self) -> None:
+        while self._parked:
+            try:
+                reading = await self._parking.reads.reader.wait(self._read.topics, self._any_due, timeout_s=LOOK_AGAIN_S)
+            except RostraError:
+                await asyncio.sleep(RETRY_S)
+            else:
+                await self._wake_due(reading)
+
+    def _any_due(self, reading: Reading) -> bool:
+        if not is_quick(self._read, reading.views):
+            return True  # perhaps: ``_wake_due`` renders the answer in slices and finds out
+        results = self._results.refresh(reading.views)
+        return any(results.is_due(parked.index) for parked in self._parked)
+
+    async def _wake_due(self, reading: Reading) -> None:
+        await self._parking.reads.slices.refreshed(self._read, reading.views)
+        due = [parked for parked in self._parked if self._results.is_due(parked.index)]
+        time_slice, answers = TimeSlice(), dict[Read, bytes]()
+        for parked in due:
+            if time_slice.is_over():
+                await time_slice.next()
+                answers = {}
+            if parked in self._parked:
+                parked.end(reading, answers)
+
+
+class Parking:
+    """The blocking queries of one gateway."""
+
+    def __init__(self, reads: Reads, spawn: Callable[..., asyncio.Task[None]]) -> None:
+        self.reads = reads
+        self.spawn = spawn
+        self._lots: dict[ResultSet, _Lot] = {}
+        self._deadlines: Deadlines[Parked] = Deadlines(lambda parked: parked.end(None, {}))
+
+    def park(self, read: Read, wake: Wake) -> Parked:
+        """Parks a query until its answer is due or its time is up. Raises ``Busy`` if too many are parked."""
+        self.reads.query_slots.acquire()
+        lot = self._lots.get(read.results)
+        if lot is None:
+            lot = self._lots[read.results] = _Lot(self, read)
+        parked = Parked(lot, read.options.index, wake)
+        lot.add(parked)
+        self._deadlines.add(parked, asyncio.get_running_loop().time() + self.reads.wait_s(read))
+        return parked
+
+    def left(self, parked: Parked) -> None:
+        """Forgets a query that has ended its parking, and frees its slot."""
+        self._deadlines.discard(parked)
+        self.reads.query_slots.release()
+
+    def forget(self, results: ResultSet) -> None:
+        """Removes the entry of an answer for which no query waits."""
+        self._lots.pop(results, None)

@@ -1,0 +1,46 @@
+"""A catalog or health read, prepared from its request. The protocol keeps it for further requests of the same URL."""
+
+from __future__ import annotations
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
+from rostra.gateway.http.request import ReadOptions
+from rostra.gateway.reads.lookup import Lookup, Match
+from rostra.gateway.reads.resultsets import ResultSet, Variant
+
+
+class Read:
+    """One prepared read. All reads with the same lookup and filter share ``results``."""
+
+    __slots__ = ("consistency", "gzip", "is_cached", "lookup", "match", "near", "options", "pretty", "results", "text", "topics", "variant")
+
+    def __init__(
+        self,
+        lookup: Lookup,
+        results: ResultSet,
+        options: ReadOptions,
+        *,
+        topics: tuple[Topic, ...] = (),
+        text: str = "",
+        match: Match | None = None,
+        pretty: bool = False,
+        cacheable: bool = False,
+        near: str = "",
+        gzip: bool = False,
+    ) -> None:
+        self.lookup = lookup
+        self.topics = topics or lookup.topics
+        """The topics of the lookup, as the token of the request may see them."""
+        self.text = text
+        self.results = results
+        self.options = options
+        self.match = match
+        self.pretty = pretty
+        self.near = near
+        self.gzip = gzip
+        self.is_cached = cacheable and options.cached
+        self.consistency = Consistency.STALE if self.is_cached else options.consistency
+        """Consistency to request from the views. ``?cached`` reads the view as it is: like Consul's cache, it is kept up to date in the
+        background (https://developer.hashicorp.com/consul/api-docs/features/caching)."""
+        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value)
+        """Key of this read's responses in ``results.encoded_responses``."""

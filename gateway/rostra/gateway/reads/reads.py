@@ -1,0 +1,278 @@
+"""Answers to reads: with the requested consistency, blocking if requested, with Consul's headers (docs/architecture.md, "A read").
+
+``Reads.answer`` does everything and may wait, so it needs a task. The protocol needs none for the other methods, except the last:
+
+``cached_response``   the whole response as bytes, if it needs no waiting
+``encoded_response``  the whole response as bytes, rendered if it is not cached
+``render``            the answer of the present views, before it is encoded
+``render_in_slices``  the same for answers that take long to render or compress; also needs a task
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final, TypeAlias
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.nearness import distances_from
+from rostra.common.views.barriers import Barrier
+from rostra.common.views.callers import EVERYBODY, Rights
+from rostra.common.views.reader import BarrierReader, Reading
+from rostra.common.views.view import View
+from rostra.errors import Busy, RostraError
+from rostra.gateway import metrics
+from rostra.gateway.http.answer import FILTERED, Answer, Header, encode, error_answer, json_answer
+from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
+from rostra.gateway.http.encoding import indent_json
+from rostra.gateway.http.request import ReadOptions
+from rostra.gateway.reads.lookup import Lookup, Match
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
+from rostra.gateway.reads.slices import Slices, is_quick
+from rostra.gateway.settings import GatewaySettings
+
+JITTER_FRACTION: Final = 1 / 16
+"""Largest random extension of a blocking query, as a fraction of its time, so that queries that began together end at different times."""
+
+LEVEL: Final[Mapping[Consistency, Header]] = {
+    Consistency.DEFAULT: (b"X-Consul-Effective-Consistency", b"leader"),
+    Consistency.CONSISTENT: (b"X-Consul-Effective-Consistency", b"consistent"),
+    Consistency.STALE: (b"X-Consul-Effective-Consistency", b"stale"),
+}
+"""The header for the requested consistency."""
+
+Coordinates: TypeAlias = Callable[[], Awaitable[Mapping[str, Coordinate]]]
+"""Returns the network coordinates of the nodes, by node name."""
+
+
+def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
+    """The headers for index and freshness, in the spelling of Consul's server."""
+    return (
+        (b"X-Consul-Index", b"%d" % index),
+        (b"X-Consul-Knownleader", b"true" if contact.known_leader else b"false"),
+        (b"X-Consul-Lastcontact", b"%d" % contact.last_contact_ms),
+    )
+
+
+def read_answer(read: Read, body: bytes, reading: Reading) -> Answer:
+    """The answer of a read that succeeded."""
+    headers: list[Header] = []
+    contact = reading.contact
+    if any(view.hides for view in reading.views):
+        headers.append(FILTERED)
+    if read.is_cached:
+        headers += [(b"X-Cache", b"HIT"), (b"Age", b"%d" % (contact.last_contact_ms // 1000))]
+    headers.append(LEVEL[read.options.consistency])
+    return json_answer(body, headers=(*headers, *contact_headers(read.results.index, contact)))
+
+
+class QuerySlots:
+    """The limit on blocking queries. Use it as a context manager, or call ``acquire`` and ``release``."""
+
+    def __init__(self, limit: int) -> None:
+        self.limit = limit
+        self.taken = 0
+
+    def acquire(self) -> None:
+        """Raises ``Busy`` if all slots are taken."""
+        if self.taken >= self.limit:
+            metrics.REFUSED.labels("blocked_queries").inc()
+            raise Busy(f"Too many blocking queries (limit: {self.limit})", retry_after_s=1.0)
+        self.taken += 1
+
+    def release(self) -> None:
+        self.taken -= 1
+
+    def __enter__(self) -> None:
+        self.acquire()
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+class _Freshness:
+    """Stands for a period in which no view, no information about the leader and no date changed. Compared by identity."""
+
+    __slots__ = ("changes", "contact", "date")
+
+    def __init__(self, changes: int, contact: Contact, date: bytes) -> None:
+        self.changes = changes
+        self.contact = contact
+        self.date = date
+
+
+class Reads:
+    """Answers the catalog and health reads of one datacenter."""
+
+    def __init__(self, reader: BarrierReader, coordinates: Coordinates, settings: GatewaySettings) -> None:
+        self.reader = reader
+        self.query_slots = QuerySlots(settings.limits.blocked_queries)
+        self._coordinates = coordinates
+        self._settings = settings
+        self.results = ResultSets(max_bytes=settings.limits.answer_bytes)
+        self.slices = Slices()
+        self._freshness = _Freshness(-1, Contact(), b"")
+
+    def prepare(
+        self,
+        lookup: Lookup,
+        options: ReadOptions,
+        *,
+        match: tuple[str, Match] | None = None,
+        pretty: bool = False,
+        cacheable: bool = False,
+        near: str = "",
+        gzip: bool = False,
+        rights: Rights = EVERYBODY,
+    ) -> Read:
+        """Prepares a read. ``match`` is a filter expression and its compiled form. ``rights`` decide what the answer shows."""
+        text, predicate = match or ("", None)
+        topics = rights.see(lookup.topics)
+        render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, predicate)  # noqa: E731
+        results = self.results.get((topics, lookup.key, text), render)
+        shown: dict[str, Any] = {"pretty": pretty, "cacheable": cacheable, "near": near, "gzip": gzip}
+        return Read(lookup, results, options, topics=topics, text=text, match=predicate, **shown)
+
+    def with_rights(self, read: Read, rights: Rights) -> Read:
+        """The same read with other rights."""
+        match = (read.text, read.match) if read.match is not None else None
+        shown: dict[str, Any] = {"pretty": read.pretty, "cacheable": read.is_cached, "near": read.near, "gzip": read.gzip}
+        return self.prepare(read.lookup, read.options, match=match, **shown, rights=rights)
+
+    async def answer(self, read: Read, *, may_block: bool = True) -> Answer:
+        """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
+        try:
+            reading = await self.reader.read(read.topics, read.consistency)
+            results = read.results
+            await self.slices.refreshed(read, reading.views)
+            if may_block and read.options.index and not results.is_due(read.options.index):
+                reading = await self._block(read)
+            return await self._finish(read, reading)
+        except RostraError as error:
+            return self.failed_answer(error)
+
+    def failed_answer(self, error: RostraError) -> Answer:
+        """The answer to a read that failed. Index 1 makes the client start over."""
+        refusal = error_answer(error)
+        return Answer(refusal.status, (*refusal.headers, *contact_headers(1, Contact())), refusal.body)
+
+    def render(self, read: Read, reading: Reading) -> Answer:
+        """Renders the answer of the present views. It is compressed for a client that accepts this if it is small or was compressed before,
+        which is certain after ``can_render_at_once``."""
+        results, present = self._results_of(read, reading), read.lookup.present
+        if present is None:
+            answer = read_answer(read, results.formatted_body(read.pretty), reading)
+        else:
+            answer = present(results.body, read.pretty, contact_headers(results.index, reading.contact))
+        if not read.gzip or len(answer.body) < MIN_BYTES:
+            return answer
+        packed = results.compressed_bodies.get(read.pretty)
+        if packed is None and len(answer.body) < LARGE_BYTES:
+            packed = compress(answer.body)
+            results.keep_compressed(read.pretty, packed)
+        return answer if packed is None else Answer(answer.status, (GZIP, *answer.headers), packed)
+
+    def can_render_at_once(self, read: Read, reading: Reading) -> bool:
+        """Whether ``render`` returns the complete answer without blocking the loop for long."""
+        if not is_quick(read, reading.views):
+            return False
+        results = read.results.refresh(reading.views)
+        return not read.gzip or len(results.body) < LARGE_BYTES // 2 or read.pretty in results.compressed_bodies
+
+    async def render_in_slices(self, read: Read, reading: Reading) -> Answer:
+        """Returns the complete answer. Renders it again in slices if its bytes were dropped, and compresses a large one in the thread."""
+        while read.results.is_body_dropped:
+            await self.slices.refreshed(read, reading.views)
+        results = self._results_of(read, reading)
+        body, answer = results.body, self.render(read, reading)
+        if not read.gzip or not is_worth_it(answer.headers, answer.body):
+            return answer
+        answer = await compressed(answer)
+        if results.body is body:
+            results.keep_compressed(read.pretty, answer.body)
+        return answer
+
+    def cached_response(self, read: Read, barrier: Barrier | None, date: bytes, extra: tuple[Header, ...]) -> bytes:
+        """Returns ``encoded_response`` if that needs neither waiting nor a thread, else empty bytes. A repeated stale read costs only the
+        look-up if nothing has changed since."""
+        freshness = self._freshness_at(date) if barrier is None else None
+        if freshness is not None:
+            kept = read.results.encoded_responses.get(read.variant)
+            if kept is not None and kept.freshness is freshness:
+                return kept.encoded
+        try:
+            reading = self.reader.peek(read.topics, barrier)
+        except RostraError:
+            return b""  # ``answer`` meets the same error and reports it
+        if reading is None or not self.can_render_at_once(read, reading):
+            return b""
+        encoded = self.encoded_response(read, reading, date, extra)
+        read.results.encoded_responses[read.variant].freshness = freshness
+        return encoded
+
+    def _freshness_at(self, date: bytes) -> _Freshness:
+        """Returns the same object while nothing changes that a response is made of."""
+        changes, contact, freshness = self.reader.changes, self.reader.contact, self._freshness
+        if freshness.changes != changes or freshness.contact is not contact or freshness.date is not date:
+            freshness = self._freshness = _Freshness(changes, contact, date)
+        return freshness
+
+    def encoded_response(self, read: Read, reading: Reading, date: bytes, extra: tuple[Header, ...]) -> bytes:
+        """Returns the whole response as bytes, for a connection that stays open. Equal reads get the same object while nothing changes."""
+        results, contact = self._results_of(read, reading), reading.contact
+        kept = results.encoded_responses.get(read.variant)
+        if kept is not None and kept.matches(date, contact):
+            return kept.encoded
+        answer = self.render(read, reading)
+        encoded = encode(Answer(answer.status, (*answer.headers, *extra), answer.body), date)
+        results.keep(read.variant, EncodedResponse(encoded, date, contact))
+        return encoded
+
+    def _results_of(self, read: Read, reading: Reading) -> ResultSet:
+        """Returns the result set for the present views. If rendering would be slow, returns it as it is: the caller must have awaited
+        ``slices.refreshed`` before."""
+        return read.results.refresh(reading.views) if is_quick(read, reading.views) else read.results
+
+    def wait_s(self, read: Read) -> float:
+        """How long this read may block, with jitter."""
+        return read.options.wait_s * (1 + random.random() * JITTER_FRACTION)
+
+    async def _block(self, read: Read) -> Reading:
+        """Waits until the answer is due. After a timeout, reads once more with the requested consistency."""
+        index, results = read.options.index, read.results
+
+        def may_be_due(reading: Reading) -> bool:
+            return not is_quick(read, reading.views) or results.refresh(reading.views).is_due(index)
+
+        until = asyncio.get_running_loop().time() + self.wait_s(read)
+        with self.query_slots:
+            while (left_s := until - asyncio.get_running_loop().time()) > 0:
+                reading = await self.reader.wait(read.topics, may_be_due, timeout_s=left_s)
+                await self.slices.refreshed(read, reading.views)
+                if results.is_due(index):
+                    return reading
+        reading = await self.reader.read(read.topics, read.consistency)
+        await self.slices.refreshed(read, reading.views)
+        return reading
+
+    async def _finish(self, read: Read, reading: Reading) -> Answer:
+        if not read.near:
+            return await self.render_in_slices(read, reading)
+        distance = await self._distance(read.near)
+        await self.slices.refreshed(read, reading.views)
+        views = [view.frozen() for view in reading.views]
+        body = read.lookup.put_together(views, await self.slices.rows(read, views), distance)
+        answer = read_answer(read, indent_json(body) if read.pretty else body, reading)
+        return await compressed(answer) if read.gzip else answer
+
+    async def _distance(self, near: str) -> Callable[[str], float] | None:
+        """Returns the distance of each node from ``near``; ``_agent`` means this node. Returns None if the coordinate of ``near`` is not
+        known: lists then keep their order, as in Consul."""
+        origin = self._settings.node_name if near == "_agent" else near
+        try:
+            return distances_from(origin, await self._coordinates())
+        except RostraError:
+            return None

@@ -1,0 +1,252 @@
+"""The current answer to each read, and the index at which it last changed. A blocking query wakes only when its own answer changes.
+
+The index is that of the *answer*, not of the topic it comes from (docs/architecture.md, "A blocking query"). It rests on one invariant:
+**for one read, an index names one answer.** A new answer takes the index of its views, which last changed then. It keeps this index while
+its bytes stay the same, whatever else changes in the views. So a client that has the index of the answer has the answer, and sleeps until
+the bytes change. Any other index names an answer that is not known here: another gateway gave it out, or this one did before it forgot the
+read. Such a client is answered at once. That may be one answer too many, but no change is missed.
+
+After the log was put back, the indexes that were given out before name nothing. A client that has one is answered at once, with a lower
+index.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, TypeAlias
+
+from rostra.common.model.consistency import Contact
+from rostra.common.views.view import View
+from rostra.gateway.http.encoding import indent_json
+
+MAX_RESULT_SETS: Final = 4096
+"""Result sets kept. The least recently used one is forgotten first. If its read comes again, it starts at the index of its views."""
+
+MAX_BYTES: Final = 64 * 1024 * 1024
+"""Bytes of answers kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the answer has changed."""
+
+NO_LOAD: Final = -1
+"""A load number that no view has."""
+
+
+Variant: TypeAlias = tuple[bool, bool, bool, int]
+"""What the responses of one result set differ by: indented, compressed, cached, and the requested ``Consistency`` (its value)."""
+
+
+Versions: TypeAlias = tuple[tuple[str, int, int], ...]
+"""History, index and load number of each view at one time. No two views share a load number, so the views need not be kept."""
+
+
+def versions_of(views: Sequence[View]) -> Versions:
+    """The present versions of the views."""
+    return tuple((view.history, view.index, view.loads) for view in views)
+
+
+class EncodedResponse:
+    """A whole response in wire format. ``freshness`` is the last one for which it was found to be current."""
+
+    __slots__ = ("_contact", "_date", "encoded", "freshness")
+
+    def __init__(self, encoded: bytes, date: bytes, contact: Contact) -> None:
+        self.encoded = encoded
+        self.freshness: object = None
+        self._date = date
+        self._contact = contact
+
+    def matches(self, date: bytes, contact: Contact) -> bool:
+        """Whether the response states this date and contact. ``date`` is compared by identity: there is one object for each second."""
+        own = self._contact
+        return self._date is date and own.last_contact_ms == contact.last_contact_ms and own.known_leader is contact.known_leader
+
+
+class ResultSet:
+    """The answer to one read. Only ``refresh`` and ``update`` change it; between two awaits it is consistent."""
+
+    __slots__ = (
+        "_digest",
+        "_lost_index",
+        "_on_growth",
+        "_pretty",
+        "_render",
+        "_versions",
+        "body",
+        "changed",
+        "compressed_bodies",
+        "encoded_responses",
+        "in_progress",
+        "index",
+        "views_index",
+    )
+
+    def __init__(self, render: Callable[[Sequence[View]], bytes], on_growth: Callable[[ResultSet], None] = lambda _: None) -> None:
+        """``on_growth`` is called whenever the result set may hold more bytes than before."""
+        self._render = render
+        self._on_growth = on_growth
+        self._versions: Versions = ()
+        self._digest: tuple[int, int] | None = None
+        """Length and hash of ``body`` after it was dropped."""
+        self.body = b""
+        self.changed = 0
+        """Index at which ``body`` last changed."""
+        self.index = 0
+        """Index to give out: ``changed``, or a later one that is known to name the same answer."""
+        self.views_index = 0
+        self._lost_index = 0
+        """Highest index that this answer may have had in an earlier history."""
+        self.encoded_responses: dict[Variant, EncodedResponse] = {}
+        """Responses made of ``body`` and ``index``; emptied whenever one of these changes. ``keep`` adds to them."""
+        self.compressed_bodies: dict[bool, bytes] = {}
+        """``body`` compressed, by whether it is indented. ``keep_compressed`` adds to it."""
+        self.in_progress: asyncio.Future[None] | None = None
+        """Set while the answer is rendered in slices, and done at the end of that."""
+        self._pretty: bytes | None = None
+
+    def refresh(self, views: Sequence[View]) -> ResultSet:
+        """Brings body and index up to date with the views. Costs next to nothing if the views are unchanged."""
+        return self if self.is_current(views) else self.update(versions_of(views), lambda: self._render(views))
+
+    def update(self, versions: Versions, render: Callable[[], bytes]) -> ResultSet:
+        """Takes over the answer of views that had these versions, unless it is older than the present answer."""
+        pairs = list(zip(versions, self._versions, strict=False))
+        if any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
+            return self  # the views were released, or newer ones were seen since: an answer never goes back
+        is_new_history = any(now[0] != before[0] for now, before in pairs)
+        if is_new_history:
+            self._lost_index = max(self._lost_index, self.views_index, self.index)
+        body = render()
+        self._versions = versions
+        self.views_index = max(1, *(index for _, index, _ in versions))
+        is_same = bool(pairs) and (body == self.body if self._digest is None else _digest_of(body) == self._digest)
+        if not is_same or self._digest is not None:
+            self.body, self._pretty, self._digest = body, None, None
+            self.compressed_bodies.clear()
+            self._on_growth(self)
+        if is_new_history and self.views_index < self.changed:
+            self.changed = self.views_index
+            self._set_index(self.changed)
+        elif not is_same:
+            self.changed = max(self.views_index, (self.index if is_new_history else self.changed) + 1)
+            self._set_index(self.changed)
+        return self
+
+    def is_current(self, views: Sequence[View]) -> bool:
+        """Whether this is the answer that the views give now."""
+        for view, (_, index, loads) in zip(views, self._versions, strict=False):
+            if view.loads != loads or view.index != index:
+                return False
+        return len(self._versions) == len(views)
+
+    def was_made_of(self, views: Sequence[View]) -> bool:
+        """Whether this is an earlier answer of these views, and they took no new snapshot since."""
+        return [loads for _, _, loads in self._versions] == [view.loads for view in views]
+
+    def is_as_new_as(self, wanted: Versions) -> bool:
+        """Whether the body is present, and made of these versions of the views or later ones."""
+        if self._digest is not None:
+            return False
+        pairs = zip(self._versions, wanted, strict=False)
+        return len(self._versions) == len(wanted) and all(own[0] == other[0] and own[1] >= other[1] for own, other in pairs)
+
+    def is_due(self, index: int) -> bool:
+        """Whether a client that has ``index`` must be answered now. Call this when the request arrives, and after each ``refresh`` while
+        the client waits.
+
+        A client with an index beyond that of the views waits until the views reach it, unless the index is of an earlier history.
+        """
+        if index in (self.changed, self.index):
+            return False
+        if index > self.views_index:
+            return index <= self._lost_index
+        if index == self.views_index > self.changed:
+            self._set_index(index)
+            return False
+        if index > self.changed:
+            self._set_index(self.views_index)
+        return True
+
+    def _set_index(self, index: int) -> None:
+        self.index = index
+        self.encoded_responses.clear()
+
+    def formatted_body(self, pretty: bool) -> bytes:
+        """The body, indented if ``pretty``."""
+        if not pretty:
+            return self.body
+        if self._pretty is None:
+            self._pretty = indent_json(self.body)
+            self._on_growth(self)
+        return self._pretty
+
+    def keep(self, variant: Variant, response: EncodedResponse) -> None:
+        """Keeps a response that was made of this answer."""
+        self.encoded_responses[variant] = response
+        self._on_growth(self)
+
+    def keep_compressed(self, pretty: bool, body: bytes) -> None:
+        """Keeps the compressed form of ``formatted_body(pretty)``."""
+        self.compressed_bodies[pretty] = body
+        self._on_growth(self)
+
+    @property
+    def kept_bytes(self) -> int:
+        """Size of all bytes that the result set holds."""
+        bodies, responses = self.compressed_bodies.values(), self.encoded_responses.values()
+        return len(self.body) + len(self._pretty or b"") + sum(map(len, bodies)) + sum(len(each.encoded) for each in responses)
+
+    @property
+    def is_body_dropped(self) -> bool:
+        """Whether the bytes are gone, until the next ``refresh`` or ``update``."""
+        return self._digest is not None
+
+    def drop_body(self) -> None:
+        """Drops the bytes. Indexes stay exact: length and hash still tell whether the answer changes."""
+        if self._digest is None:
+            self._digest = _digest_of(self.body)
+            self._versions = tuple((history, index, NO_LOAD) for history, index, _ in self._versions)
+            self.body, self._pretty = b"", None
+            self.compressed_bodies.clear()
+            self.encoded_responses.clear()
+
+
+def _digest_of(body: bytes) -> tuple[int, int]:
+    """Length and hash. Python hashes bytes with a random key of this process, so nobody can construct other bytes with the same hash."""
+    return len(body), hash(body)
+
+
+class ResultSets:
+    """The result sets in use, by read. Keeps at most ``limit`` of them, with ``max_bytes`` of answers."""
+
+    def __init__(self, limit: int = MAX_RESULT_SETS, max_bytes: int = MAX_BYTES) -> None:
+        self.max_bytes = max_bytes
+        self._limit = limit
+        self._sets: OrderedDict[Hashable, ResultSet] = OrderedDict()
+        self._kept: OrderedDict[ResultSet, int] = OrderedDict()
+        """Bytes that each result set holds, in order of the last growth."""
+        self._kept_bytes = 0
+
+    def __len__(self) -> int:
+        return len(self._sets)
+
+    def get(self, key: Hashable, render: Callable[[Sequence[View]], bytes]) -> ResultSet:
+        """The result set of ``key``; created if there is none."""
+        found = self._sets.get(key)
+        if found is None:
+            found = self._sets[key] = ResultSet(render, self._on_growth)
+            if len(self._sets) > self._limit:
+                self._drop_body(self._sets.popitem(last=False)[1])
+        else:
+            self._sets.move_to_end(key)
+        return found
+
+    def _on_growth(self, results: ResultSet) -> None:
+        size = results.kept_bytes
+        self._kept_bytes += size - self._kept.pop(results, 0)
+        self._kept[results] = size
+        while self._kept_bytes > self.max_bytes and len(self._kept) > 1:
+            self._drop_body(next(iter(self._kept)))
+
+    def _drop_body(self, results: ResultSet) -> None:
+        self._kept_bytes -= self._kept.pop(results, 0)
+        results.drop_body()

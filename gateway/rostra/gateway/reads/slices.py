@@ -1,0 +1,77 @@
+"""Renders slow answers in slices of a millisecond, because nothing may block the loop for more than 10 ms.
+
+Slow answers are filters over thousands of records, and long lists that were not rendered before. Such an answer is made from the views as
+they were at its start. It serves only requests that arrived before its start; later requests wait for the next one. Shorter
+answers are rendered in one piece, and wait for their turn if there are many (``rostra.common.rpc.time_slices``).
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.common.rpc.time_slices import begin_request, in_slices, may_begin_request
+from rostra.common.views.view import View
+from rostra.gateway.reads.lookup import Row
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.resultsets import versions_of
+
+LARGE: Final = 500
+"""Largest number of entries that are filtered or rendered without a break: some milliseconds at most."""
+SMALL: Final = 32
+"""Largest number of entries that are rendered without waiting for a turn."""
+
+
+def is_quick(read: Read, views: Sequence[View]) -> bool:
+    """Whether the answer of these views is present already, or can be rendered without a break."""
+    return read.results.is_current(views) or sum(map(len, views)) <= LARGE or (_is_light(read) and read.results.was_made_of(views))
+
+
+def has_turn(read: Read, views: Sequence[View]) -> bool:
+    """Whether an answer that ``is_quick`` may be rendered in this turn of the loop."""
+    return read.results.is_current(views) or sum(map(len, views)) <= SMALL or may_begin_request()
+
+
+def can_park(read: Read, views: Sequence[View]) -> bool:
+    """Whether the answer can be rendered without a break after each change."""
+    return _is_light(read) or sum(map(len, views)) <= LARGE
+
+
+def _is_light(read: Read) -> bool:
+    """Whether the answer is put together from rendered pieces, so that it takes long only the first time."""
+    return read.match is None and not read.lookup.is_heavy
+
+
+class Slices:
+    """Renders the slow answers of one gateway."""
+
+    async def refreshed(self, read: Read, views: Sequence[View]) -> None:
+        """Returns once the answer is at least as new as the views are at the time of the call."""
+        results = read.results
+        if is_quick(read, views) and not has_turn(read, views):
+            await begin_request()
+        if is_quick(read, views):
+            results.refresh(views)
+            return
+        wanted = versions_of(views)
+        while not results.is_as_new_as(wanted):
+            if results.in_progress is None:
+                await self._make(read, views)
+                return
+            await asyncio.shield(results.in_progress)
+
+    async def rows(self, read: Read, views: Sequence[View]) -> list[Row]:
+        """The rows that the read selects from these frozen views."""
+        return [row async for row in in_slices(read.lookup.steps(views, read.match), await begin_request()) if row is not None]
+
+    async def _make(self, read: Read, views: Sequence[View]) -> None:
+        results = read.results
+        in_progress = results.in_progress = asyncio.get_running_loop().create_future()
+        try:
+            frozen, versions = [view.frozen() for view in views], versions_of(views)
+            rows = await self.rows(read, frozen)
+            results.update(versions, lambda: read.lookup.put_together(frozen, rows))
+        finally:
+            results.in_progress = None
+            in_progress.set_result(None)  # also after a cancellation: one of the waiting requests then renders the answer

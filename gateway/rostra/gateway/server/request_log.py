@@ -1,0 +1,68 @@
+"""The request log at level debug: one line for each answered request, like that of Consul's agent."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import time
+from typing import Final, NamedTuple
+
+from rostra.common.model.addresses import host_port
+from rostra.common.telemetry.frequent import FrequentEvent
+from rostra.hidden import HIDDEN
+
+FINISHED: Final = FrequentEvent(
+    logging.getLogger("rostra.gateway.http"), "request finished", "method", "url", "from", "status", "latency_ms"
+)
+_SECRET_IN_PATH: Final = re.compile(r"(?i)(/acl/+(?:token|info|destroy|clone)/+)(?!self(?:[?/]|\Z))[^/?]+")
+"""Old clients name a token by its secret, and people confuse the secret with the accessor ID."""
+_SECRET_IN_QUERY: Final = re.compile(r"(?i)([?&;](?=[^=&;?]*?(?:token|secret|passw|note|%))[^=&;?]*=|[?&]filter=(?=[^&?]*?secret))[^&]*")
+"""Also parameters that are misspelled, and so have no effect. ``note`` is the output of a check."""
+
+
+class StartedRequest(NamedTuple):
+    """A request in progress. ``began`` is a time of ``perf_counter``."""
+
+    method: bytes
+    url: bytes
+    began: float
+
+
+def started(method: bytes, url: bytes) -> StartedRequest:
+    """Records a request that begins now."""
+    return StartedRequest(method, url, time.perf_counter())
+
+
+class RequestLog:
+    """The answered requests of one door. The event loop sends answers at the end of a turn, so their lines are made in the next one."""
+
+    def __init__(self) -> None:
+        self._answered: list[tuple[StartedRequest, bytes, tuple[str, int] | None, float]] = []
+        self.is_enabled = FINISHED.is_enabled
+
+    def add(self, request: StartedRequest, head: bytes, client: tuple[str, int] | None) -> None:
+        """Logs a request whose answer was written. ``head`` is the beginning of the answer."""
+        if not self._answered:
+            asyncio.get_running_loop().call_soon(self._write)
+        self._answered.append((request, head, client, time.perf_counter()))
+
+    def _write(self) -> None:
+        answered, self._answered = self._answered, []
+        FINISHED.write(
+            (
+                method.decode("latin-1"),
+                without_secrets(url.decode("latin-1")),
+                host_port(*client) if client else "unix",
+                int(head[9:12]),
+                round((ended - began) * 1000, 3),
+            )
+            for (method, url, began), head, client, ended in answered
+        )
+
+
+def without_secrets(target: str) -> str:
+    """The path and query of a request, for the log."""
+    if "=" in target:
+        target = _SECRET_IN_QUERY.sub(rf"\1{HIDDEN}", target)
+    return _SECRET_IN_PATH.sub(rf"\1{HIDDEN}", target)

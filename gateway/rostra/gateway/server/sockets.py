@@ -1,0 +1,90 @@
+"""The listening sockets of the HTTP door."""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import os
+import socket
+import ssl
+from functools import partial
+from typing import Final
+
+from rostra.common.accepting import Listener
+from rostra.common.listening import UNIX, bind_path, bind_port
+from rostra.common.model.addresses import host_port
+from rostra.errors import AddressTaken
+from rostra.gateway.server.door import Door
+from rostra.gateway.server.protocol import HttpProtocol
+from rostra.gateway.settings import GatewaySettings
+
+log = logging.getLogger("rostra.gateway")
+
+_FULL: Final = b"Too many connections: this agent keeps its remaining open files for the log and for peers"
+REFUSAL: Final = (
+    b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\n"
+    b"Content-Length: %d\r\nConnection: close\r\n\r\n%b" % (len(_FULL), _FULL)
+)
+
+
+class Sockets:
+    """``start`` binds the sockets. ``stop`` closes them and the door."""
+
+    def __init__(self, door: Door, settings: GatewaySettings, tls: ssl.SSLContext | None = None) -> None:
+        self.addresses: list[str] = []
+        """``HOST:PORT`` or ``unix://PATH`` of each open HTTP socket."""
+        self.secure_addresses: list[str] = []
+        """The same for HTTPS."""
+        self._door = door
+        self._settings = settings
+        self._tls = tls
+        self._servers: list[Listener] = []
+        self._paths: list[str] = []
+
+    async def start(self) -> None:
+        """Binds every address, or none: raises an error that names an address in use. If the HTTP port is optional and in use, it only logs
+        a warning and leaves the port closed."""
+        settings = self._settings
+        try:
+            for address in settings.http_addresses:
+                if address.startswith(UNIX) or settings.http_port >= 0:
+                    self._bind_http(address)
+            for address in settings.https_addresses if self._tls is not None and settings.https_port >= 0 else ():
+                self.secure_addresses.append(self._bind("HTTPS", address, settings.https_port, self._tls))
+        except BaseException:
+            await self.stop()
+            raise
+
+    def _bind_http(self, address: str) -> None:
+        try:
+            self.addresses.append(self._bind("HTTP", address, self._settings.http_port))
+        except AddressTaken as error:
+            if address.startswith(UNIX) or not self._settings.is_http_port_optional:
+                raise
+            log.warning("%s; it stays closed, since no setting asks for it", error)
+
+    def _bind(self, kind: str, address: str, port: int, tls: ssl.SSLContext | None = None) -> str:
+        """Listens at an IP address or ``unix://PATH``. Returns the address with its actual port."""
+        if address.startswith(UNIX):
+            path = address.removeprefix(UNIX)
+            listener = bind_path(f"{kind} socket", path, self._settings.unix_sockets)
+            self._paths.append(path)
+        else:
+            listener = bind_port(f"{kind} port", address, port, socket.SOCK_STREAM)
+            address = host_port(*listener.getsockname()[:2])
+        connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
+        self._servers.append(Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s))
+        return address
+
+    async def stop(self) -> None:
+        """Accepts no more connections, and closes the open ones after their answers."""
+        for server in self._servers:
+            server.close()
+        await self._door.stop()
+        for path in self._paths:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(path)
+        self._servers.clear()
+        self._paths.clear()
+        self.addresses.clear()
+        self.secure_addresses.clear()

@@ -1,0 +1,39 @@
+"""Answers for Consul's endpoints that rostra does not have yet. They are never 404, which clients interpret as a missing key."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.gateway.http.answer import Answer, text_answer
+
+UNSERVED: Final = {
+    "/v1/config": "configuration entries",
+    "/v1/connect": "the service mesh",
+    "/v1/discovery-chain": "the service mesh",
+    "/v1/agent/connect": "the service mesh",
+    "/v1/catalog/connect": "the service mesh",
+    "/v1/catalog/gateway-services": "the service mesh",
+    "/v1/health/connect": "the service mesh",
+    "/v1/health/ingress": "the service mesh",
+    "/v1/exported-services": "cluster peering",
+    "/v1/peering": "cluster peering",
+    "/v1/peerings": "cluster peering",
+    "/v1/internal": "the console's private API",
+    "/v1/agent/metrics": "metrics as a stream",
+    "/v1/operator": "this operator command",
+}
+"""Path to its feature. An entry also covers the paths below it, except those in the table of routes."""
+
+OF_ACCESS_CONTROL: Final = ("/v1/acl", "/v1/internal/acl", "/v1/agent/token")
+
+
+def unserved_answer(path: str) -> Answer | None:
+    """The answer for a path that is not in the table of routes. None if Consul does not have the path either."""
+    if any(path == each or path.startswith(f"{each}/") for each in OF_ACCESS_CONTROL):
+        return text_answer(401, "ACL support disabled")
+    parts = path.split("/")
+    for length in (4, 3):
+        feature = UNSERVED.get("/".join(parts[:length]))
+        if feature is not None:
+            return text_answer(501, f"{path} is not served: this version of rostra does not have {feature} yet")
+    return None

@@ -1,0 +1,37 @@
+"""What a client may find. A client without a token acts for the agent's token for DNS, so it finds what DNS would answer."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rostra.common.access.levels import Level, Resource
+from rostra.common.views.callers import Callers
+from rostra.common.views.limited_reader import LimitedReader
+from rostra.common.views.reader import Reader
+
+
+class Access:
+    """``for_dns`` returns the agent's token for DNS. An empty ``token`` stands for it."""
+
+    def __init__(self, reader: Reader, callers: Callers, for_dns: Callable[[], str]) -> None:
+        self._reader = reader
+        self._callers = callers
+        self._for_dns = for_dns
+
+    def reader_for(self, token: str) -> Reader:
+        """The views as the token may see them."""
+        if not token and not self._callers.is_on:
+            return self._reader
+        return LimitedReader(self._reader, self._callers, lambda: token or self._for_dns())
+
+    def refusal(self, token: str, service: str) -> str:
+        """Why the token can find no instance of the service; empty if it can. The answer does not depend on whether the service exists."""
+        rights = self._callers.rights_now(token or self._for_dns())
+        if rights is None:
+            return ""
+        caller = rights.caller
+        if not caller.allows(Resource.SERVICE, Level.READ, service):
+            return caller.refusal(Resource.SERVICE, Level.READ, service)
+        if caller.permissions[Resource.NODE].highest().level < Level.READ and not caller.allows(Resource.NODE, Level.READ):
+            return caller.refusal(Resource.NODE, Level.READ)
+        return ""

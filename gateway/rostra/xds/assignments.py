@@ -1,0 +1,263 @@
+"""The endpoints of each name in use. Clients that ask for the same name from the same zone with the same token share them.
+
+Each assignment has a task, which waits for the view of its service. A change is sent at once, and the next one only after a time that grows
+with the number of clients: a service that flaps must not use up the processor. What is sent is always the newest state.
+
+Clients keep what they have while they hear nothing, and take an empty list for the truth. So nothing is sent before the catalog has been as
+fresh as the leader once since the start, nor while no server answers. A token that may not read a service gets an error
+for that name, not an empty list.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple, Protocol, TypeAlias
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import SERVICES, Topic, TopicKind
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.views.reader import Reader, Reading
+from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
+from rostra.xds import metrics
+from rostra.xds.endpoints import Assignment, any_instance, assign, passing_instance
+from rostra.xds.names import Names
+from rostra.xds.resources import ENDPOINTS, packed
+from rostra.xds.session import Endpoints
+
+log = logging.getLogger("rostra.xds")
+
+MAX_ASSIGNMENTS: Final = 2048
+"""Maximum number of assignments: half of the topics that a hub can have (``HubLimits.max_topics``)."""
+MAX_REPORTED: Final = 4096
+"""Maximum number of unusable instances that are logged."""
+PUSH_S: Final = 0.0015
+"""Shortest time between two changes, for each client. Sending one costs about 0.3 ms, so all take a fifth of a processor. The time that it
+takes to find the endpoints counts in the same way."""
+BATCH: Final = 16
+"""Clients that are woken in one turn of the event loop."""
+AT_ONCE: Final = 1000
+"""Instances that are sorted into localities without a thread. It takes 2 ms."""
+WAIT_S: Final = 60.0
+"""After this time without a change, a new ``only_passing`` takes effect."""
+RETRY_S: Final = 0.5
+
+
+State: TypeAlias = tuple[int, ...] | str
+
+
+class Watcher(Protocol):
+    """A client."""
+
+    def change(self, name: str, endpoints: Endpoints) -> None: ...
+
+    def fail(self, error: Exception) -> None:
+        """Called if the token may not be used, or for a bug. Nothing follows."""
+        ...
+
+
+class Key(NamedTuple):
+    """``token`` is empty if the client has none, or if access control is off."""
+
+    name: str
+    zone: str
+    token: str
+
+
+class _Shared:
+    """An assignment with its watchers. ``seen`` is the state of the view from which the endpoints were made."""
+
+    __slots__ = ("endpoints", "seen", "task", "watchers")
+
+    def __init__(self) -> None:
+        self.endpoints: Endpoints | None = None
+        self.seen: State = ()
+        self.task: asyncio.Task[None] | None = None
+        self.watchers: dict[Watcher, None] = {}
+
+
+class Assignments:
+    """A part of the process. ``reader_for`` returns the views as a token may see them, and ``refusal`` the reason why a
+    token can find no instance of a service (``rostra.xds.access``)."""
+
+    name = "xds"
+
+    def __init__(
+        self,
+        reader: Reader,
+        reader_for: Callable[[str], Reader],
+        names: Names,
+        *,
+        only_passing: bool,
+        refusal: Callable[[str, str], str] = lambda token, service: "",
+    ) -> None:
+        self._refusal = refusal
+        self.only_passing = only_passing
+        self.names = names
+        self._reader = reader
+        self._reader_for = reader_for
+        self._shared: dict[Key, _Shared] = {}
+        self._caught_up = asyncio.Event()
+        self._tasks: asyncio.TaskGroup | None = None
+        self._reported: set[tuple[str, str]] = set()
+
+    @property
+    def ready(self) -> bool:
+        return self._caught_up.is_set()
+
+    async def start(self) -> None:
+        """Does nothing: the gRPC port serves the clients."""
+
+    async def run(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            self._tasks = tasks
+            while not self.ready:
+                try:
+                    await self._reader.read((SERVICES,), Consistency.DEFAULT)
+                    self._caught_up.set()
+                except RostraError:
+                    await asyncio.sleep(RETRY_S)
+            await asyncio.get_running_loop().create_future()
+
+    async def stop(self) -> None:
+        """Does nothing: the streams end with the gRPC port."""
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {"xds": {"names": str(len(self._shared))}}
+
+    def watch(self, key: Key, watcher: Watcher) -> None:
+        """Tells ``watcher`` the endpoints, as soon as they are known, and each change. Raises ``Busy`` if too many names are in use."""
+        shared = self._shared.get(key)
+        if shared is None:
+            if self._tasks is None or len(self._shared) >= MAX_ASSIGNMENTS:
+                raise Busy("too many names are watched")
+            shared = self._shared[key] = _Shared()
+            metrics.NAMES.set(len(self._shared))
+            self._start(key, shared)
+        shared.watchers[watcher] = None
+        if shared.endpoints is not None:
+            watcher.change(key.name, shared.endpoints)
+
+    def unwatch(self, key: Key, watcher: Watcher) -> None:
+        """Ends ``watch``. The last watcher takes the assignment with it."""
+        shared = self._shared.get(key)
+        if shared is None or watcher not in shared.watchers:
+            return  # it has failed
+        del shared.watchers[watcher]
+        if not shared.watchers:
+            self._drop(key, shared)
+            if shared.task is not None:
+                shared.task.cancel()
+
+    def tokens_changed(self) -> None:
+        """Called when the agent's tokens have changed. The clients without a token get what the new one may see."""
+        for key, shared in self._shared.items():
+            if not key.token and shared.task is not None:
+                shared.task.cancel()
+                shared.endpoints, shared.seen = None, ()
+                self._start(key, shared)
+
+    def _start(self, key: Key, shared: _Shared) -> None:
+        assert self._tasks is not None
+        shared.task = self._tasks.create_task(self._follow(key, shared), name=f"xds {key.name}")
+
+    def _drop(self, key: Key, shared: _Shared) -> None:
+        if self._shared.get(key) is shared:
+            del self._shared[key]
+            metrics.NAMES.set(len(self._shared))
+
+    async def _follow(self, key: Key, shared: _Shared) -> None:
+        try:
+            await self._caught_up.wait()
+            await self._send_changes(key, shared)
+        except Exception as error:  # the streams of this name end with the error, as those of any other method
+            self._drop(key, shared)
+            for watcher in shared.watchers:
+                watcher.fail(error)
+
+    async def _send_changes(self, key: Key, shared: _Shared) -> None:
+        service = self.names.find(key.name)
+        if service is None:
+            shared.endpoints = Endpoints("", packed(ENDPOINTS, assign(key.name, (), "", "").resource))
+            return await _tell(shared, key.name, shared.endpoints)
+        reader, topic = self._reader_for(key.token), Topic(TopicKind.SERVICE, service.service)
+        clock = asyncio.get_running_loop().time
+        while True:
+            reading = await self._wait(key, shared, reader, topic)
+            if not reading.views[0].history:
+                continue  # the view was dropped since, because the rights of the token have changed
+            shared.seen, started = self._state(key, topic, reading), clock()
+            if isinstance(shared.seen, str) and shared.seen:
+                await _refuse(shared, key, shared.seen)
+                continue
+            endpoints = await self._find(key, service.tag, reading)
+            pause_s = 4 * (clock() - started)
+            if shared.endpoints is None or endpoints.resource != shared.endpoints.resource:
+                shared.endpoints = endpoints
+                await _tell(shared, key.name, endpoints)
+                pause_s += len(shared.watchers) * PUSH_S
+            await asyncio.sleep(started + pause_s - clock())
+
+    async def _wait(self, key: Key, shared: _Shared, reader: Reader, topic: Topic) -> Reading:
+        """Returns the view when it has changed, or after ``WAIT_S``. While no server answers, nothing has changed."""
+        while True:
+            try:
+                return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
+            except (Unavailable, Timeout, Busy):
+                pass  # clients keep what they have
+            except PermissionDenied as error:
+                if not self._reader.contact.known_leader:
+                    shared.endpoints, shared.seen = None, ()  # nobody can check the token now, so new clients get nothing
+                elif key.token:
+                    raise
+                else:  # the agent's token is unknown, which the client cannot mend by connecting again
+                    shared.seen = ()
+                    await _refuse(shared, key, str(error))
+            await asyncio.sleep(RETRY_S)
+
+    def _state(self, key: Key, topic: Topic, reading: Reading) -> State:
+        """Identifies the contents of a view. That of an empty view is the refusal, if there is one; it has no index, since a name that
+        does not exist gets a new view now and then."""
+        view = reading.views[0]
+        return (view.loads, view.index) if len(view) else self._refusal(key.token, topic.name)
+
+    async def _find(self, key: Key, tag: str, reading: Reading) -> Endpoints:
+        """Returns the endpoints in a reading. Those of a large service are made while the event loop runs."""
+        view = reading.views[0].frozen()
+        rendered = view.rendered(passing_instance if self.only_passing else any_instance)
+        instances = [instance async for _, instance in in_slices(rendered)]
+        if len(instances) > AT_ONCE:
+            found = await asyncio.to_thread(assign, key.name, instances, tag, key.zone)
+        else:
+            found = assign(key.name, instances, tag, key.zone)
+        self._report(found)
+        return Endpoints(str(view.index), packed(ENDPOINTS, found.resource))
+
+    def _report(self, found: Assignment) -> None:
+        """Logs each unusable instance once."""
+        for instance, reason in found.unusable:
+            name = (instance.node, instance.service_id)
+            if name not in self._reported and len(self._reported) < MAX_REPORTED:
+                self._reported.add(name)
+                metrics.UNUSABLE.inc()
+                host, port = instance.address
+                about = {"node": instance.node, "service_id": instance.service_id, "address": host, "port": port, "reason": reason}
+                log.warning("gRPC clients do not get an instance", extra=about)
+
+
+async def _refuse(shared: _Shared, key: Key, reason: str) -> None:
+    """Tells and logs a refusal, unless it is the present one. Not every client shows it to its program."""
+    if shared.endpoints is None or shared.endpoints.refusal != reason:
+        shared.endpoints = Endpoints("", None, reason)
+        token = "of the client" if key.token else "the agent's token for DNS"
+        log.warning("gRPC clients may not find a service", extra={"target": key.name, "token": token, "reason": reason})
+        await _tell(shared, key.name, shared.endpoints)
+
+
+async def _tell(shared: _Shared, name: str, endpoints: Endpoints) -> None:
+    for number, watcher in enumerate(tuple(shared.watchers), start=1):
+        if watcher in shared.watchers:
+            watcher.change(name, endpoints)
+        if number % BATCH == 0:
+            await asyncio.sleep(0)

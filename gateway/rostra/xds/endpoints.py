@@ -1,0 +1,153 @@
+"""Selects the instances of a service that gRPC clients can use, with their weights and zones.
+
+A client refuses the whole list for one entry that it does not like: a host name for an address, port 0, the same address twice, a gap in
+the priorities. Anyone may register such an instance, so each instance is checked here, and left out alone.
+
+gRPC's round robin ignores the weights of endpoints, but not those of localities. So each zone and weight is a locality of its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from ipaddress import IPv6Address, ip_address
+from typing import Final
+
+from google.protobuf.wrappers_pb2 import UInt32Value
+from msgspec import Struct
+
+from rostra.common.model.catalog import NODE_MAINTENANCE, SERVICE_MAINTENANCE, HealthStatus, ServiceInstance
+from rostra.common.model.topics import Entry
+from rostra.envoy.v3 import discovery_pb2 as envoy
+
+ZONE: Final = "zone"
+"""The key in a node's metadata."""
+MAX_WEIGHT: Final = 0xFFFF
+MAX_ENDPOINTS: Final = 0xFFFF
+"""Clients refuse weights whose sum exceeds 32 bits. So many endpoints also fit into a message."""
+
+HEALTHY: Final = envoy.HEALTH_STATUS_HEALTHY
+DRAINING: Final = envoy.HEALTH_STATUS_DRAINING
+
+
+class Instance(Struct, frozen=True):
+    """An instance as clients see it. ``health`` is None if they do not get it. ``problem`` says why its address is unusable, else it is
+    empty. ``encoded`` is a ``LocalityLbEndpoints`` with this endpoint only; joined, several are one with all endpoints."""
+
+    node: str
+    service_id: str
+    tags: frozenset[str]
+    zone: str
+    weight: int
+    health: envoy.HealthStatus.ValueType | None
+    address: tuple[str, int]
+    problem: str
+    encoded: bytes
+
+
+class Assignment(Struct, frozen=True):
+    """The answer for a name. ``unusable`` are the instances that were left out because of their address, each with the reason."""
+
+    resource: envoy.ClusterLoadAssignment
+    unusable: Sequence[tuple[Instance, str]]
+
+
+def any_instance(entry: Entry) -> Instance:
+    """Returns an instance for clients that get those in the warning state too."""
+    return _instance(entry, only_passing=False)
+
+
+def passing_instance(entry: Entry) -> Instance:
+    """Returns an instance for clients that get only passing ones."""
+    return _instance(entry, only_passing=True)
+
+
+def assign(name: str, instances: Sequence[Instance], tag: str, zone: str) -> Assignment:
+    """Returns the endpoints for the clients in ``zone`` (empty: unknown). Without a tag, all instances match."""
+    matching = [instance for instance in instances if tag in instance.tags] if tag else instances
+    unusable = [(instance, instance.problem) for instance in matching if instance.problem]
+    places: dict[tuple[str, int], list[Instance]] = {}
+    taken: set[tuple[str, int]] = set()
+    # Of two instances with the same address, the healthy one counts.
+    for instance in sorted((instance for instance in matching if instance.health is not None), key=lambda found: found.health != HEALTHY):
+        if instance.address in taken:
+            unusable.append((instance, "another instance has the same address and port"))
+        elif len(taken) < MAX_ENDPOINTS:
+            taken.add(instance.address)
+            places.setdefault((instance.zone, instance.weight), []).append(instance)
+    is_near_enough = bool(zone) and _suffices(zone, matching, places)
+    localities = [_locality(place, places[place], int(is_near_enough and place[0] != zone)) for place in sorted(places)]
+    return Assignment(envoy.ClusterLoadAssignment(cluster_name=name, endpoints=localities), unusable)
+
+
+def _suffices(zone: str, matching: Sequence[Instance], places: Mapping[tuple[str, int], Sequence[Instance]]) -> bool:
+    """Whether the instances of a zone can serve its clients alone: half of them are healthy. gRPC sends all calls to the first priority
+    while one of its endpoints lives, however few they are."""
+    healthy = sum(instance.health == HEALTHY for place, found in places.items() if place[0] == zone for instance in found)
+    return healthy > 0 and 2 * healthy >= sum(instance.zone == zone and not instance.problem for instance in matching)
+
+
+def _locality(place: tuple[str, int], instances: Sequence[Instance], priority: int) -> envoy.LocalityLbEndpoints:
+    zone, weight = place
+    found = envoy.LocalityLbEndpoints.FromString(b"".join(instance.encoded for instance in instances))
+    # Java keeps only one of two localities with the same name, also if their priorities differ.
+    found.locality.CopyFrom(envoy.Locality(zone=zone, sub_zone=str(weight)))
+    healthy = sum(instance.health == HEALTHY for instance in instances)
+    found.load_balancing_weight.value = max(1, weight * healthy)  # a locality without weight is dropped, with its draining endpoints
+    found.priority = priority
+    return found
+
+
+def _instance(entry: Entry, *, only_passing: bool) -> Instance:
+    instance = entry.value
+    assert isinstance(instance, ServiceInstance)
+    node, service = instance.node, instance.service
+    status = _status(instance)
+    weight = service.weights.warning if status is HealthStatus.WARNING else service.weights.passing
+    health = DRAINING if status is None else HEALTHY
+    address, problem = _address(service.address or node.address, service.port)
+    is_left_out = status is HealthStatus.CRITICAL or (only_passing and status is HealthStatus.WARNING) or weight <= 0
+    weight = max(1, min(weight, MAX_WEIGHT))
+    return Instance(
+        node=node.name,
+        service_id=service.id,
+        tags=frozenset(tag.lower() for tag in service.tags),
+        zone=node.meta.get(ZONE, ""),
+        weight=weight,
+        health=None if is_left_out or problem else health,
+        address=address,
+        problem=problem,
+        encoded=b"" if is_left_out or problem else _encode(address, health, weight),
+    )
+
+
+def _status(instance: ServiceInstance) -> HealthStatus | None:
+    """Returns the state of an instance; None if it would be healthy were it not in maintenance."""
+    maintenance = (NODE_MAINTENANCE, f"{SERVICE_MAINTENANCE}{instance.service.id}")
+    critical = [check.check_id for check in instance.checks if check.status is HealthStatus.CRITICAL]
+    return None if critical and all(check_id in maintenance for check_id in critical) else instance.status
+
+
+def _address(text: str, port: int) -> tuple[tuple[str, int], str]:
+    """Returns the address in one spelling, so that no address is there twice, or what is wrong with it."""
+    try:
+        address = ip_address(text)
+    except ValueError:
+        return (text, port), "the address is not an IP address"
+    if isinstance(address, IPv6Address):
+        if address.scope_id is not None:
+            return (text, port), "the IPv6 address has a zone"
+        address = address.ipv4_mapped or address
+    if not 0 < port <= 0xFFFF:
+        return (text, port), "the port is not from 1 to 65535"
+    return (str(address), port), ""
+
+
+def _encode(address: tuple[str, int], health: envoy.HealthStatus.ValueType, weight: int) -> bytes:
+    host, port = address
+    socket_address = envoy.SocketAddress(address=host, port_value=port)
+    endpoint = envoy.LbEndpoint(
+        endpoint=envoy.Endpoint(address=envoy.Address(socket_address=socket_address)),
+        health_status=health,
+        load_balancing_weight=UInt32Value(value=weight),
+    )
+    return envoy.LocalityLbEndpoints(lb_endpoints=[endpoint]).SerializeToString()

@@ -1,0 +1,122 @@
+"""The streams of gRPC clients: Envoy's ``StreamAggregatedResources``."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterable, AsyncIterator
+
+import grpc
+
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
+from rostra.xds import metrics
+from rostra.xds.assignments import Assignments, Key
+from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
+from rostra.xds.session import Endpoints, Session
+
+log = logging.getLogger("rostra.xds")
+
+
+class DiscoveryServicer:
+    """With access control, each stream acts for its token, or for the agent's token for DNS."""
+
+    def __init__(self, assignments: Assignments) -> None:
+        self._assignments = assignments
+
+    def add_to(self, handlers: Handlers) -> None:
+        """Adds the method under Envoy's name."""
+        method = grpc.stream_stream_rpc_method_handler(
+            self.stream_aggregated_resources,
+            request_deserializer=DiscoveryRequest.FromString,
+            response_serializer=DiscoveryResponse.SerializeToString,
+        )
+        handlers.add_registered_method_handlers(SERVICE, {METHOD: method})
+
+    async def stream_aggregated_resources(
+        self, requests: AsyncIterable[DiscoveryRequest], context: object
+    ) -> AsyncIterator[DiscoveryResponse]:
+        """Answers until the client ends the stream."""
+        client = _Client(self._assignments, TOKEN.get())
+        try:
+            async with StreamTasks() as tasks:
+                tasks.start(client.receive(requests), "xds requests")
+                while await client.has_news():
+                    while (response := client.session.next_response()) is not None:
+                        if response.type_url == ENDPOINTS:
+                            metrics.PUSHES.inc()
+                        yield response
+        finally:
+            client.close()
+
+
+class _Client:
+    """A stream: its session, and the assignments that it watches."""
+
+    __slots__ = ("_assignments", "_error", "_has_ended", "_has_refused", "_news", "_token", "_watched", "session")
+
+    def __init__(self, assignments: Assignments, token: str) -> None:
+        self.session = Session(assignments.names)
+        self._assignments = assignments
+        self._token = token
+        self._watched: frozenset[Key] = frozenset()
+        self._news = asyncio.Event()
+        self._has_ended = False
+        self._has_refused = False
+        self._error: Exception | None = None
+
+    async def receive(self, requests: AsyncIterable[DiscoveryRequest]) -> None:
+        """Takes the requests until there are no more."""
+        try:
+            async for request in requests:
+                if request.HasField("error_detail"):
+                    self._note_refusal(request)
+                if self.session.receive(request):
+                    self._update()
+                    self._news.set()
+        finally:
+            self._has_ended = True
+            self._news.set()
+
+    def _note_refusal(self, request: DiscoveryRequest) -> None:
+        """Counts it, and logs the first one of a stream."""
+        metrics.REFUSALS.inc()
+        if not self._has_refused:
+            self._has_refused = True
+            about = {"names": list(request.resource_names), "reason": request.error_detail.message}
+            log.warning("a gRPC client refused an answer and keeps the last one", extra=about)
+
+    async def has_news(self) -> bool:
+        """Waits until there may be something to send. Returns False if the client has ended the stream."""
+        await self._news.wait()
+        self._news.clear()
+        if self._error is not None:
+            raise self._error
+        return not self._has_ended
+
+    def change(self, name: str, endpoints: Endpoints) -> None:
+        self.session.change(name, endpoints)
+        self._news.set()
+
+    def fail(self, error: Exception) -> None:
+        self._error = error
+        self._news.set()
+
+    def close(self) -> None:
+        """Watches nothing any more."""
+        for key in self._watched:
+            self._assignments.unwatch(key, self)
+        self._watched = frozenset()
+
+    def _update(self) -> None:
+        """Watches what the client has subscribed to now."""
+        wanted = frozenset(Key(name, self.session.zone, self._token) for name in self.session.watched)
+        if wanted == self._watched:
+            return
+        before, self._watched = self._watched, wanted
+        for key in before - wanted:
+            self._assignments.unwatch(key, self)
+        for key in wanted - before:
+            self._assignments.watch(key, self)

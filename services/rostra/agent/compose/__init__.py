@@ -1,0 +1,9 @@
+"""Builds the roles of a process from its settings.
+
+``composition``  calls the builders in order
+``pools``        settings of the gossip role
+``etcd``         the consensus role with its log on an etcd cluster, and the Raft log that the node had before
+``catalog``      builds the catalog role
+``answering``    builds the views, and the roles that answer from them: local, dns and gateway
+``dns``          settings of the dns role; ``gateway`` has those of the gateway, ``rates`` those of the rate limits
+"""

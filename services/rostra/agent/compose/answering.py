@@ -1,0 +1,289 @@
+"""Builds the views of the catalog, and the roles that answer from them: local, dns and gateway."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from msgspec.structs import replace
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.parts import ServersPart, ViewsPart
+from rostra.agent.upstream.acl import CatalogAcl
+from rostra.agent.upstream.any_catalog import AnyCatalog
+from rostra.agent.upstream.console import CatalogConsole
+from rostra.agent.upstream.current_catalog import CurrentCatalog
+from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenters
+from rostra.agent.upstream.judge import CatalogJudge
+from rostra.agent.upstream.keys import CatalogKeys, CatalogSessions
+from rostra.agent.upstream.members import CatalogServers, RaftByConsensus, RaftByGossip, ServersByGossip
+from rostra.agent.upstream.queries import CatalogQueries
+from rostra.agent.upstream.snapshots import CatalogSnapshots
+from rostra.common.config import Settings
+from rostra.common.listening import UNIX
+from rostra.common.model.catalog import NO_SEGMENT, Node
+from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.role_clients.agent import AgentClient
+from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.role_clients.dns import DnsClient
+from rostra.common.role_clients.events import EventClient
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.tls.contexts import server_context
+from rostra.common.views.callers import DownPolicy
+from rostra.common.views.hub import Hub
+from rostra.common.views.limited_reader import LimitedReader
+from rostra.common.views.reader import Reader
+from rostra.common.views.upstreams import Upstreams
+from rostra.errors import ConfigError
+from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc
+
+if TYPE_CHECKING:
+    from rostra.dns.explainer import DatacenterReaders
+    from rostra.xds.assignments import Assignments
+
+_DOWN_POLICIES: Final = {
+    "deny": DownPolicy.DENY,
+    "allow": DownPolicy.ALLOW,
+    "extend-cache": DownPolicy.KEEP,
+    "async-cache": DownPolicy.KEEP,
+}
+
+
+def build_answering(assembly: Assembly) -> None:
+    """Builds those of the three roles that run in this process."""
+    run = assembly.settings.roles.run
+    _build_views(assembly)
+    if "local" in run:
+        _build_local(assembly)
+    if "dns" in run:
+        _build_dns(assembly)
+    if "gateway" in run:
+        _build_gateway(assembly)
+
+
+def _build_views(assembly: Assembly) -> None:
+    """Builds the hub that the local, dns and gateway roles of this process share."""
+    settings = assembly.settings
+    upstreams: Upstreams = assembly.wiring.catalogs()
+    if settings.roles.catalog_by_gossip and not assembly.wiring.is_here("catalog"):
+        upstreams = servers = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
+        assembly.parts.append(ServersPart(servers))
+    role = next(name for name in ("gateway", "dns", "local") if name in settings.roles.run)
+
+    def make_hub(datacenter: str = "") -> Hub:
+        hold_s = settings.server.rpc_hold_timeout_s
+        near = None if datacenter else assembly.catalog_writer
+        down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
+        where: dict[str, Any] = {"role": role, "datacenter": datacenter, "near": near, "report_only": settings.acl.report_only}
+        where["expects_tokens"] = assembly.node_enforces if assembly.hub is None else assembly.hub.callers.is_on
+        return Hub(upstreams, assembly.identity, **where, hold_s=hold_s, rng=assembly.rng, down_policy=down_policy)
+
+    hub = make_hub()
+    assembly.hub, assembly.upstreams = hub, upstreams
+    if (tokens := assembly.tokens) is not None:
+
+        def set_recovery() -> None:
+            hub.callers.set_recovery(tokens.recovery, assembly.identity.name)
+
+        set_recovery()
+        tokens.listen(set_recovery)
+    assembly.parts.append(ViewsPart(assembly.hub))
+    assembly.catalogs = AnyCatalog(upstreams)
+    assembly.control.authorize = CatalogJudge(upstreams, CurrentCatalog(upstreams, hub), hub.callers).authorize
+    if role != "local":
+        assembly.datacenters = DatacenterViews(assembly.identity.datacenter, assembly.catalogs, make_hub)
+        assembly.parts.append(assembly.datacenters)
+
+
+def _joins(settings: Settings) -> Sequence[str]:
+    return tuple(dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)))
+
+
+def _build_local(assembly: Assembly) -> None:
+    from rostra.local.role import LocalRole, LocalSettings
+
+    settings, identity = assembly.settings, assembly.identity
+    assert assembly.hub is not None
+    node = Node(
+        name=identity.name,
+        address=identity.address,
+        id=identity.id,
+        tagged_addresses=tagged_addresses(identity.address, identity.wan_address),
+        meta={**NO_SEGMENT, **settings.identity.node_meta},
+    )
+    role = LocalRole(
+        node=node,
+        own=[consul_service(settings.ports.server)] if identity.server else [],
+        settings=LocalSettings(
+            folder=assembly.path / "local" if assembly.path is not None else None,
+            services=settings.discovery.services,
+            checks=settings.discovery.checks,
+            enable_script_checks=settings.discovery.enable_script_checks,
+            enable_local_script_checks=settings.discovery.enable_local_script_checks,
+            check_update_interval_s=settings.discovery.check_update_interval_s,
+            check_output_max_size=settings.discovery.check_output_max_size,
+            discard_check_output=settings.discovery.discard_check_output,
+        ),
+        reader=LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub,
+        writer=assembly.hub,
+        agent=assembly.control,
+        gossip=assembly.gossip(),
+        rng=assembly.rng,
+        tokens=assembly.tokens,
+        callers=assembly.hub.callers,
+    )
+    if assembly.tokens is not None:
+        assembly.tokens.listen(role.rights_changed)
+
+    async def reload(new: Settings) -> None:
+        discovery = new.discovery
+        await role.reload(discovery.services, discovery.checks, discard_check_output=discovery.discard_check_output)
+
+    assembly.control.reload_local = reload
+    assembly.wiring.handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, role.servicer)
+    assembly.wiring.handlers.add(event_pb2_grpc.add_EventServiceServicer_to_server, role.event_servicer)
+    assembly.parts.append(role)
+
+
+def _build_dns(assembly: Assembly) -> None:
+    from rostra.agent.compose.dns import dns_settings
+    from rostra.dns.core.settings import DnsSettings
+    from rostra.dns.distances import NodeDistances
+    from rostra.dns.explainer import Readers
+    from rostra.dns.query_runner import QueryRunner
+    from rostra.dns.role import DnsRole
+
+    wiring, hub = assembly.wiring, assembly.hub
+    assert hub is not None
+    https = wiring.certificates.https
+    tls = server_context(https, protocols=("dot",), ask_clients=False) if https is not None else None
+
+    def settings_of(settings: Settings) -> DnsSettings:
+        # If the dns role runs in another process, a gateway still answers DNS over gRPC and HTTPS, because the public doors offer them.
+        return dns_settings(settings, datacenter=assembly.identity.datacenter, listens=wiring.is_here("dns"), tls=tls)
+
+    first = settings_of(assembly.settings)
+
+    def prepare(new: Settings) -> Callable[[], None]:
+        return role.prepare(replace(settings_of(new), domain=first.domain, alt_domain=first.alt_domain))
+
+    near = NodeDistances(assembly.identity.name, assembly.gossip())
+    reader: Reader = hub
+    datacenters: DatacenterReaders | None = assembly.datacenters
+    tokens = assembly.tokens
+    if tokens is not None:
+        reader = LimitedReader(hub, hub.callers, lambda: tokens.for_dns)
+        datacenters = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, lambda: tokens.for_dns)
+    others = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, TOKEN.get)
+    for_callers = Readers(LimitedReader(hub, hub.callers, TOKEN.get), others)
+    assert assembly.upstreams is not None
+    catalog = CatalogQueries(CurrentCatalog(assembly.upstreams, hub))
+    queries = QueryRunner(catalog, assembly.identity.name, lambda: tokens.for_dns if tokens is not None else "")
+    role = DnsRole(reader, first, source=assembly.rng, datacenters=datacenters, near=near, for_callers=for_callers, queries=queries)
+    assembly.control.prepare_dns = prepare
+    wiring.handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, role.servicer)
+    assembly.parts.append(role)
+    if assembly.settings.dns.workers > 1 and any(not address.startswith(UNIX) for address in first.addresses):
+        _add_dns_workers(assembly)
+
+
+def _add_dns_workers(assembly: Assembly) -> None:
+    from rostra.agent.workers import DnsWorkers
+
+    wiring, control = assembly.wiring, assembly.control
+    if assembly.path is None:
+        raise ConfigError(["dns_config.workers: more than one worker needs -data-dir, whose sockets lead to gossip and catalog"])
+    upstreams = []
+    for name in ("gossip", "catalog"):
+        addresses = [f"unix:{assembly.path}/{name}.sock"] if wiring.is_here(name) else wiring.addresses(name)
+        if addresses:
+            upstreams.append(f"-{name}={','.join(addresses)}")
+    workers = DnsWorkers(assembly.settings.dns.workers - 1, assembly.identity, assembly.path, upstreams, assembly.rng)
+    tokens = assembly.tokens
+
+    def configure() -> None:
+        workers.configure(json.loads(control.config_json()), tokens.for_dns if tokens is not None else "")
+
+    configure()
+    control.reloaded = configure
+    if tokens is not None:
+        tokens.listen(configure)
+    assembly.parts.append(workers)
+
+
+def _build_xds(assembly: Assembly) -> Assignments:
+    """Builds the control plane for gRPC clients, which the public gRPC port offers."""
+    from rostra.xds.access import Access
+    from rostra.xds.assignments import Assignments
+    from rostra.xds.names import Names
+    from rostra.xds.servicer import DiscoveryServicer
+
+    hub, dns = assembly.hub, assembly.settings.dns
+    assert hub is not None
+    access = Access(hub, hub.callers, lambda: assembly.tokens.for_dns if assembly.tokens is not None else "")
+    names = Names(assembly.identity.datacenter, (dns.domain, dns.alt_domain))
+    assignments = Assignments(hub, access.reader_for, names, only_passing=dns.only_passing, refusal=access.refusal)
+    if assembly.tokens is not None:
+        assembly.tokens.listen(assignments.tokens_changed)
+    DiscoveryServicer(assignments).add_to(assembly.wiring.handlers)
+    assembly.parts.append(assignments)
+    return assignments
+
+
+def _build_gateway(assembly: Assembly) -> None:
+    from rostra.agent.compose.gateway import gateway_limits, gateway_settings
+    from rostra.gateway.role import GatewayRole
+
+    settings, identity, wiring, hub = assembly.settings, assembly.identity, assembly.wiring, assembly.hub
+    assert hub is not None
+    assert assembly.upstreams is not None
+    https = wiring.certificates.https
+    tls = server_context(https, protocols=("http/1.1",), ask_clients=https.settings.verify_incoming) if https is not None else None
+    if not wiring.is_here("dns"):
+        _build_dns(assembly)
+    catalogs = assembly.catalogs
+    assert catalogs is not None
+    raft = (
+        RaftByConsensus(catalogs, ConsensusClient(wiring.channel("consensus")), hub)
+        if identity.server and wiring.reaches("consensus")
+        else RaftByGossip(catalogs, assembly.gossip(), identity.datacenter, hub)
+    )
+    current = CurrentCatalog(assembly.upstreams, hub)
+    dns = DnsClient(wiring.in_process)
+    role = GatewayRole(
+        reader=hub,
+        writer=hub,
+        agent=AgentClient(wiring.channel("local")),
+        gossip=assembly.gossip(),
+        raft=raft,
+        dns=dns,
+        events=EventClient(wiring.channel("local")),
+        event_sender=catalogs,
+        keys=CatalogKeys(current, assembly.near_keys),
+        sessions=CatalogSessions(current),
+        queries=CatalogQueries(current),
+        console=CatalogConsole(current),
+        explanations=dns,
+        settings=gateway_settings(settings, identity),
+        tls=tls,
+        datacenters=assembly.datacenters,
+        autopilot=catalogs,
+        snapshots=CatalogSnapshots(current),
+        servers_elsewhere=partial(CatalogServers, catalogs),
+        coordinates=catalogs,
+        acl=CatalogAcl(current, hub) if assembly.tokens is not None else None,
+        callers=hub.callers,
+        authorize=assembly.control.authorize,
+        default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",
+        rates=assembly.rates,
+    )
+    assignments = _build_xds(assembly)
+
+    def reload(new: Settings) -> None:
+        role.reload(gateway_limits(new), new.http.web_origins, read_only=new.console.read_only)
+        assignments.only_passing = new.dns.only_passing
+
+    assembly.control.reload_gateway = reload
+    assembly.parts.append(role)

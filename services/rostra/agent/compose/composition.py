@@ -1,0 +1,108 @@
+"""Builds the roles of a process from its settings. No other module knows which roles share a process.
+
+Each builder passes the interfaces that its role needs. The roles start in the order in which they are built: gossip, consensus, catalog,
+views, local, dns, gateway, then the doors. A process imports only the modules of its own roles.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.compose.rates import rate_settings
+from rostra.agent.doors.doors import build_doors
+from rostra.agent.process import Door as ProcessDoor
+from rostra.agent.process import Role
+from rostra.agent.tokens import AgentTokens
+from rostra.common.config import Settings
+from rostra.common.model.addresses import host_port
+from rostra.common.rpc.refused_peers import RefusedPeers
+from rostra.v1 import consensus_pb2_grpc, gossip_pb2_grpc, raft_pb2_grpc
+
+if TYPE_CHECKING:
+    from rostra.consensus.etcd.role import EtcdRole
+    from rostra.consensus.raft.role import ConsensusRole
+
+
+def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
+    """Returns the roles of ``settings.roles.run`` in order of start, and the doors of the process."""
+    settings, run = assembly.settings, assembly.settings.roles.run
+    if settings.acl.enabled:
+        assembly.tokens = AgentTokens(settings.acl, assembly.path)
+        assembly.control.prepare_tokens = assembly.tokens.prepare
+
+    def set_rates(new: Settings) -> None:
+        assembly.rates.configure(rate_settings(new, has_catalog="catalog" in run))
+
+    set_rates(settings)
+    assembly.control.reload_rates = set_rates
+    if "gossip" in run:
+        _build_gossip(assembly)
+    if "consensus" in run:
+        _build_consensus(assembly)
+    if "catalog" in run:
+        from rostra.agent.compose.catalog import build_catalog
+
+        build_catalog(assembly)
+    if {"local", "dns", "gateway"}.intersection(run):
+        from rostra.agent.compose.answering import build_answering
+
+        build_answering(assembly)
+    assembly.control.roles = assembly.parts
+    return assembly.parts, build_doors(assembly)
+
+
+def _build_gossip(assembly: Assembly) -> None:
+    from rostra.agent.compose.pools import pool_configs
+    from rostra.gossip.role import GossipRole
+
+    settings, identity, join = assembly.settings, assembly.identity, assembly.settings.join
+    pools = pool_configs(settings, identity, assembly.path)
+    alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
+    ends_with_leave = settings.roles.run == ("gossip",)
+    role = GossipRole(identity, pools, alone=alone, ends_with_leave=ends_with_leave, rng=assembly.rng)
+    assembly.wiring.handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, role.servicer)
+    assembly.parts.append(role)
+
+
+def _build_consensus(assembly: Assembly) -> None:
+    role: ConsensusRole | EtcdRole
+    if assembly.settings.etcd.is_on:
+        from rostra.agent.compose.etcd import build_on_etcd
+
+        role = build_on_etcd(assembly)
+    else:
+        role = _build_raft(assembly)
+    assembly.wiring.handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
+    assembly.parts.append(role)
+    if assembly.settings.ports.server > 0:
+        assembly.parts.append(RefusedPeers(assembly.settings.ports.server, assembly.settings.addresses.bind))
+
+
+def _build_raft(assembly: Assembly) -> ConsensusRole:
+    from rostra.common.model.commands import check_proposal
+    from rostra.consensus.core.timing import DEVELOPMENT_TIMING, scaled_timing
+    from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
+
+    settings, identity = assembly.settings, assembly.identity
+    role = ConsensusRole(
+        identity,
+        ConsensusSettings(
+            timing=DEVELOPMENT_TIMING if settings.dev else scaled_timing(settings.server.raft_multiplier),
+            folder=assembly.path / "consensus" if assembly.path is not None else None,
+            expect=settings.server.voters_expected,
+            first_index=settings.server.raft_first_index,
+            server_address=host_port(identity.address, settings.ports.server),
+            snapshot_threshold=settings.server.raft_snapshot_threshold,
+            snapshot_interval_s=settings.server.raft_snapshot_interval_s,
+            trailing_logs=settings.server.raft_trailing_logs,
+            check_command=check_proposal,
+        ),
+        assembly.gossip(),
+        assembly.wiring.connector,
+        assembly.rng,
+    )
+    assembly.near_log = role.consensus
+    assembly.wiring.handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, role.raft_servicer)
+    return role

@@ -1,0 +1,123 @@
+"""Builds the consensus role with the log on an etcd cluster, and takes care of a Raft log that the node had before."""
+
+from __future__ import annotations
+
+import logging
+import ssl
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import grpc
+
+from rostra.agent.assembly import Assembly
+from rostra.common.config.settings import Etcd
+from rostra.common.durable import sync_folder
+from rostra.common.model.addresses import host_port
+from rostra.common.model.commands import check_proposal
+from rostra.consensus.etcd.access import connect_member
+from rostra.consensus.etcd.keys import Keys
+from rostra.consensus.etcd.login import Login
+from rostra.consensus.etcd.members import Members
+from rostra.consensus.etcd.methods import get
+from rostra.consensus.etcd.role import EtcdRole, EtcdSettings
+from rostra.consensus.storage.lmdb_store import LOG_FILE
+from rostra.consensus.storage.recovery import FILE
+from rostra.errors import ConfigError, RostraError
+
+log = logging.getLogger("rostra.agent")
+
+GUIDE: Final = "docs/guides/etcd.md"
+FORMER: Final = "consensus.before-etcd"
+"""The name that a former Raft log gets. Under its old name, a later return to Raft would continue with it."""
+
+
+def build_on_etcd(assembly: Assembly) -> EtcdRole:
+    """The consensus role on etcd."""
+    settings, identity, etcd = assembly.settings, assembly.identity, assembly.settings.etcd
+    login = Login(etcd.user, _read_password(etcd.password_file))
+    members = Members(etcd.endpoints, partial(connect_member, credentials=_credentials(etcd)), login, assembly.rng)
+    role_settings = EtcdSettings(
+        prefix=etcd.prefix or f"/rostra/{identity.datacenter}/",
+        server_address=host_port(identity.address, settings.ports.server),
+        first_index=etcd.first_index or 1,
+        compact=etcd.compact,
+        snapshot_threshold=settings.server.raft_snapshot_threshold,
+        snapshot_interval_s=settings.server.raft_snapshot_interval_s,
+        trailing_logs=settings.server.raft_trailing_logs,
+        check_command=check_proposal,
+    )
+    role = ServerOnEtcd(identity, role_settings, members, assembly.wiring.connector, assembly.rng)
+    if assembly.path is not None:
+        role.former = FormerLog(assembly.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)
+    return role
+
+
+class ServerOnEtcd(EtcdRole):
+    """The role of a node that may have had a Raft log."""
+
+    former: FormerLog | None = None
+
+    async def start(self) -> None:
+        if self.former is not None:
+            await self.former.put_aside()
+
+
+class FormerLog:
+    """The Raft log of a node that now keeps its log on etcd."""
+
+    def __init__(self, folder: Path, members: Members, prefix: str, *, may_begin: bool) -> None:
+        """``may_begin``: the operator wants a new log on etcd."""
+        self._folder = folder
+        self._members = members
+        self._prefix = prefix
+        self._may_begin = may_begin
+
+    async def put_aside(self) -> None:
+        """Renames the log, if there is one. Raises ``ConfigError`` if etcd has no log yet and the operator has not asked for a new one: a
+        wrong prefix or a wrong etcd would mean an empty catalog."""
+        former = self._folder / "consensus"
+        for file in (self._folder / "raft" / FILE, former / FILE):
+            if file.exists():
+                raise ConfigError([f"{file}: is for the built-in Raft. How to recover an etcd cluster: {GUIDE}"])
+        if not (former / LOG_FILE).exists():
+            return
+        if not self._may_begin and not (await self._members.range(get(Keys(self._prefix).cluster).request_range)).kvs:
+            problem = f"{former} has a Raft log, and etcd has no log at {self._prefix}: check the endpoints and the prefix"
+            raise ConfigError([f"{problem}. To move the catalog to etcd, set etcd.first_index ({GUIDE})"])
+        kept = self._folder / FORMER
+        if kept.exists():
+            raise RostraError(f"{kept} is there already: remove it, or {former}")
+        former.rename(kept)
+        sync_folder(self._folder)
+        log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": kept})
+
+
+def _credentials(etcd: Etcd) -> grpc.ChannelCredentials | None:
+    """Checks the files, since gRPC would only say that no connection is possible."""
+    if not etcd.ca_file:
+        return None
+    authorities, chain, key = (_read(name, getattr(etcd, name)) or None for name in ("ca_file", "cert_file", "key_file"))
+    try:
+        context = ssl.create_default_context(cafile=etcd.ca_file)
+        if chain:
+            context.load_cert_chain(etcd.cert_file, etcd.key_file, password="")
+    except (ssl.SSLError, ValueError) as error:
+        files = ", ".join(filter(None, (etcd.ca_file, etcd.cert_file, etcd.key_file)))
+        raise ConfigError([f"etcd: {files}: {error}"]) from None
+    return grpc.ssl_channel_credentials(authorities, key, chain)
+
+
+def _read_password(path: str) -> str:
+    try:
+        return _read("password_file", path).decode().rstrip("\r\n")
+    except UnicodeDecodeError:
+        raise ConfigError([f"etcd.password_file: {path}: is not UTF-8"]) from None
+
+
+def _read(name: str, path: str) -> bytes:
+    """The contents of a file; empty if none is configured."""
+    try:
+        return Path(path).read_bytes() if path else b""
+    except OSError as error:
+        raise ConfigError([f"etcd.{name}: {path}: {error.strerror}"]) from None

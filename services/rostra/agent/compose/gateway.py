@@ -1,0 +1,60 @@
+"""Converts the settings of the process to those of the gateway."""
+
+from __future__ import annotations
+
+from rostra.agent.doors.parts import socket_ownership
+from rostra.common.config import Settings
+from rostra.common.model.identity import Identity
+from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits
+
+
+def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
+    """``identity`` has the datacenter and the name of the node; gossip may have provided them."""
+    return GatewaySettings(
+        http_addresses=settings.addresses.http if settings.ports.http > 0 else (),
+        http_port=settings.ports.http,
+        is_http_port_optional="http" in settings.ports.unasked,
+        unix_sockets=socket_ownership(settings),
+        https_addresses=settings.addresses.https,
+        https_port=settings.ports.https,
+        datacenter=identity.datacenter,
+        node_name=identity.name,
+        acl_default_policy=settings.acl.default_policy if settings.acl.enabled else "allow",
+        pretty=settings.dev,
+        default_query_time_s=settings.queries.default_query_time_s,
+        max_query_time_s=settings.queries.max_query_time_s,
+        busy_poll_s=settings.http.busy_poll_s,
+        response_headers=settings.http.response_headers,
+        block_endpoints=settings.http.block_endpoints,
+        allow_write_http_from=settings.http.allow_write_http_from,
+        web_origins=settings.http.web_origins,
+        domains=(settings.dns.domain, settings.dns.alt_domain),
+        console=ConsoleSettings(
+            enabled=settings.console.enabled,
+            content_path=settings.console.content_path,
+            read_only=settings.console.read_only,
+            dashboards=settings.console.dashboards,
+            dns_port=settings.ports.dns,
+        ),
+        limits=gateway_limits(settings),
+    )
+
+
+def gateway_limits(settings: Settings) -> Limits:
+    """The limits, which a reload can change."""
+    http = settings.http
+    return Limits(
+        connections_per_client=settings.limits.http_max_conns_per_client,
+        header_bytes=http.max_header_bytes,
+        body_bytes=http.max_body_bytes,
+        value_bytes=settings.limits.kv_max_value_size,
+        transaction_bytes=settings.limits.txn_max_req_len,
+        header_timeout_s=http.header_timeout_s,
+        body_timeout_s=http.body_timeout_s,
+        tls_handshake_timeout_s=settings.limits.https_handshake_timeout_s,
+        idle_timeout_s=http.idle_timeout_s,
+        write_timeout_s=http.write_timeout_s,
+        write_buffer_bytes=http.write_buffer_bytes,
+        blocked_queries=http.max_blocked_queries,
+        answer_bytes=http.max_answer_bytes,
+    )

@@ -1,0 +1,60 @@
+"""The agent's default token at the gRPC port. A call without a token acts for it, but a stream does not outlive it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import Any, Final
+
+import grpc
+
+from rostra.agent.tokens import AgentTokens
+from rostra.common.rpc.caller import DEFAULT_TOKEN, own_token
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.wrapping import behaviour_of, until_refused, with_behaviour
+from rostra.errors import RostraError, Unavailable
+from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
+
+CHANGED: Final = "the default token of the agent has changed: call again"
+
+
+def with_default_token(handlers: Handlers, tokens: AgentTokens) -> Handlers:
+    """The same methods. When the default token is set, changed or removed, each stream without a token ends with ``UNAVAILABLE``. xDS is
+    left as it is: it looks up the agent's token for DNS at each read."""
+    streams: set[asyncio.Future[RostraError]] = set()
+    secret = tokens.for_requests
+
+    def end_streams() -> None:
+        nonlocal secret
+        if tokens.for_requests != secret:
+            secret = tokens.for_requests
+            while streams:
+                streams.pop().set_result(Unavailable(CHANGED))
+
+    def acting(path: str, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        behaviour = behaviour_of(handler)
+
+        async def unary(request: Any, context: Any) -> Any:
+            DEFAULT_TOKEN.set(secret)
+            return await behaviour(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
+            DEFAULT_TOKEN.set(secret)
+            messages = behaviour(request, context)
+            changed: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
+            if not own_token(context):
+                streams.add(changed)
+                messages = until_refused(path, messages, changed, context)
+            try:
+                async with aclosing(messages):
+                    async for message in messages:
+                        yield message
+            finally:
+                streams.discard(changed)
+
+        return with_behaviour(handler, unary, stream)
+
+    tokens.listen(end_streams)
+    of_xds = f"/{DISCOVERY_SERVICE}/"
+    return Handlers({path: each if path.startswith(of_xds) else acting(path, each) for path, each in handlers.methods.items()})

@@ -1,0 +1,119 @@
+"""The doors of a process, and how each recognises its callers (docs/design/doors.md). ``rostra.common.rpc.who_may_call`` says what they
+offer."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.doors.operators_servicer import OperatorsByCatalog
+from rostra.agent.doors.parts import SERVICES_OF, credentials
+from rostra.agent.doors.rights import DoorRights
+from rostra.agent.parts import MetricsPart
+from rostra.agent.process import Door as ProcessDoor
+from rostra.agent.process import Role
+from rostra.common.config.machine import is_local, is_unspecified
+from rostra.common.model.addresses import host_port
+from rostra.common.rpc.doors import Door, Readiness
+from rostra.common.rpc.gate import Judges, Standing, guarded
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.rated_methods import with_rates
+from rostra.common.rpc.who_may_call import Listener, Peer
+from rostra.common.tls.connector import CertificateNames
+from rostra.common.tls.peer_names import PeerNames
+from rostra.v1 import consensus_pb2_grpc
+
+if TYPE_CHECKING:
+    from rostra.consensus.etcd.role import EtcdRole
+    from rostra.consensus.raft.role import ConsensusRole
+
+log = logging.getLogger("rostra.agent")
+
+ADVICE: Final = "use tls.internal_rpc with verify_incoming and verify_server_hostname"
+
+
+def build_doors(assembly: Assembly) -> list[ProcessDoor]:
+    """Returns the doors in order of start."""
+    settings, wiring = assembly.settings, assembly.wiring
+    here = {f"rostra.v1.{service}": _asking(part) for part in assembly.parts for service in SERVICES_OF.get(part.name, ())}
+    doors: list[ProcessDoor] = []
+    if wiring.is_here("gateway") and settings.ports.grpc > 0:
+        from rostra.agent.doors.public_door import public_door
+
+        doors.append(public_door(assembly, here))
+    has_server_port = wiring.is_here("consensus") and settings.ports.server > 0
+    if has_server_port or settings.roles.grpc_addr:
+        rights = DoorRights(assembly)
+        names = PeerNames(wiring.certificates, CertificateNames.of(assembly.identity.datacenter, settings.dns.domain))
+        doors.append(rights)
+        if has_server_port:
+            doors.append(_server_port(assembly, here, names, rights))
+        if settings.roles.grpc_addr:
+            doors.append(_role_door_on_tcp(assembly, here, names, rights))
+    if assembly.folder is not None:
+        sockets = [assembly.folder.socket(role) for role in settings.roles.run]
+        doors.append(Door("role door", sockets, with_rates(wiring.handlers, assembly.rates, for_clients=False), here))
+    if settings.telemetry.metrics_addr:
+        doors.append(MetricsPart(settings.telemetry.metrics_addr, assembly.parts))
+    return doors
+
+
+def _asking(part: Role) -> Callable[[], bool]:
+    return lambda: part.ready
+
+
+def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+    """Port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on every server."""
+    settings, wiring = assembly.settings, assembly.wiring
+    tickets = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus")).ticket_check
+    handlers, for_tokens = Handlers(), Handlers()
+    if not wiring.is_here("catalog") and wiring.addresses("catalog"):
+        from rostra.common.rpc.forward import forward
+
+        handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog")))
+    handlers.merge(wiring.handlers)
+    operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
+    for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)
+
+    async def standing(peer: Peer, context: Any) -> Standing:
+        if names.can_tell:
+            return Standing.YES if names.proves(peer, context.auth_context()) else Standing.NO
+        if rights.is_on:
+            return await tickets.standing(context)
+        return Standing.FOR_NOW if rights.may_change else Standing.YES
+
+    if settings.acl.enabled and not names.can_tell:
+        log.warning(
+            "access control does not stop a program that joins gossip as a server, or that can read or redirect the traffic between "
+            "servers: it gets all tokens, and can write to the log",
+            extra={"advice": ADVICE},
+        )
+    address = host_port(settings.addresses.bind, settings.ports.server)
+    return _door(
+        assembly, Listener.SERVER_PORT, address, guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens)), here
+    )
+
+
+def _role_door_on_tcp(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+    """``-grpc-addr``. The roles that call it have no tickets, so only certificates can tell them from strangers."""
+    address = assembly.settings.roles.grpc_addr
+
+    async def standing(peer: Peer, context: Any) -> Standing:
+        return Standing.YES if not names.can_tell or names.proves(peer, context.auth_context()) else Standing.NO
+
+    host = address.rpartition(":")[0].strip("[]")
+    has_unjudged = assembly.wiring.is_here("consensus") or assembly.wiring.is_here("gossip")
+    if assembly.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
+        log.warning(
+            "access control does not protect consensus and gossip at the role door: whoever can connect to it needs no token for them",
+            extra={"address": address, "advice": ADVICE},
+        )
+    handlers = guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
+    return _door(assembly, Listener.ROLE_DOOR, address, handlers, here)
+
+
+def _door(assembly: Assembly, listener: Listener, address: str, handlers: Handlers, here: Readiness) -> Door:
+    served = with_rates(handlers, assembly.rates, for_clients=False)
+    return Door(listener.value, [address], served, here, credentials(assembly.wiring.certificates.internal_rpc))

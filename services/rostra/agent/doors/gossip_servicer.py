@@ -1,0 +1,99 @@
+"""GossipService on the public door, with access control. The gossip role answers, in this process or another one; this module leaves out
+what the token of the request may not read. A stream of changes needs the right on all names: with a part of them, the client's list would
+be wrong after a change of its rights.
+
+The role door offers the service without this, because the roles of the node themselves use it there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any, TypeVar
+
+from grpc import aio
+
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.status import error_from_rpc
+from rostra.common.views.callers import Callers, present_caller
+from rostra.v1 import gossip_pb2, gossip_pb2_grpc
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
+
+class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
+    """``channel`` leads to the gossip role, and ``node`` is the name of this node."""
+
+    def __init__(self, channel: aio.Channel, callers: Callers, node: str) -> None:
+        self._role = gossip_pb2_grpc.GossipServiceStub(channel)
+        self._callers = callers
+        self._node = node
+
+    async def GetStatus(self, request: gossip_pb2.GetStatusRequest, context: Any) -> gossip_pb2.GetStatusResponse:
+        await self._require(Resource.AGENT, self._node)
+        return await _ask(self._role.GetStatus, request, context)
+
+    async def ListMembers(self, request: gossip_pb2.ListMembersRequest, context: Any) -> gossip_pb2.ListMembersResponse:
+        caller = await present_caller(self._callers)
+        while True:
+            page = await _ask(self._role.ListMembers, request, context)
+            visible = [member for member in page.members if _sees(caller, member.name)]
+            if visible or not page.more:
+                return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more)
+            request = gossip_pb2.ListMembersRequest(pool=request.pool, status=request.status, paged=True, after=page.members[-1].name)
+
+    async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
+        caller = await present_caller(self._callers)
+        while True:
+            page = await _ask(self._role.ListCoordinates, request, context)
+            visible = [each for each in page.coordinates if _sees(caller, each.name)]
+            if visible or not page.more:
+                return gossip_pb2.ListCoordinatesResponse(coordinates=visible, more=page.more)
+            request = gossip_pb2.ListCoordinatesRequest(pool=request.pool, paged=True, after=page.coordinates[-1].name)
+
+    async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
+        async for message in self._watch(self._role.WatchMembers, request, Resource.NODE):
+            yield message
+
+    async def WatchUserEvents(
+        self, request: gossip_pb2.WatchUserEventsRequest, context: Any
+    ) -> AsyncIterator[gossip_pb2.WatchUserEventsResponse]:
+        async for message in self._watch(self._role.WatchUserEvents, request, Resource.EVENT):
+            yield message
+
+    async def _watch(self, method: Any, request: Any, resource: Resource) -> AsyncIterator[Any]:
+        """Passes the messages of a stream on, as long as the token may read this resource under every name."""
+        await self._require(resource)
+        call = method(request)
+        try:
+            async for message in call:
+                await self._require(resource)
+                yield message
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None
+        finally:
+            call.cancel()
+
+    async def _require(self, resource: Resource, name: str | None = None) -> None:
+        """Raises ``PermissionDenied`` if the token may not read the resource of this name; None: of every name."""
+        caller = await present_caller(self._callers)
+        if caller is None:
+            return
+        if name is None:
+            caller.require_all(resource, Level.READ, "")
+        else:
+            caller.require(resource, Level.READ, name)
+
+
+async def _ask(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, context: Any) -> Response:
+    remaining = context.time_remaining()
+    try:
+        return await method(request, timeout=HOLD_S if remaining is None else remaining)
+    except aio.AioRpcError as error:
+        raise error_from_rpc(error) from None
+
+
+def _sees(caller: Caller | None, node: str) -> bool:
+    return caller is None or caller.allows(Resource.NODE, Level.READ, node)

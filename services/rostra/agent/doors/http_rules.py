@@ -1,0 +1,113 @@
+"""Applies the rules of the HTTP API to a gRPC port that the configuration does not mention (docs/design/configuration.md)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import aclosing
+from ipaddress import ip_address, ip_network
+from typing import Any, Final
+
+import grpc
+from google.protobuf import descriptor_pool, message_factory
+from google.protobuf.message import DecodeError
+
+from rostra.agent.doors.http_counterparts import COUNTERPARTS, UNKNOWN
+from rostra.common.config import Settings
+from rostra.common.rpc.caller import peer_address
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.rpc.wrapping import behaviour_of, refuse, until_refused, with_behaviour
+from rostra.errors import BadRequest, PermissionDenied, RostraError
+
+WHY: Final = "the gRPC port follows the HTTP API until ports.grpc is set"
+
+
+def with_http_rules(handlers: Handlers, settings: Settings) -> Handlers:
+    """The same methods behind the rules. If there is no rule, they cost nothing."""
+    public, http = settings.public_grpc, settings.http
+    if not public.follows_http or not (http.block_endpoints or http.allow_write_http_from or public.refuses_ipv4):
+        return handlers
+    rules = _Rules(settings)
+    return Handlers({path: _ruled(path, handler, rules) for path, handler in handlers.methods.items()})
+
+
+class _Rules:
+    def __init__(self, settings: Settings) -> None:
+        self._blocked = settings.http.block_endpoints
+        self._writers = [ip_network(network) for network in settings.http.allow_write_http_from]
+        self._refuses_ipv4 = settings.public_grpc.refuses_ipv4
+
+    async def check(self, counterparts: Iterable[str], peer: str) -> None:
+        """Raises ``PermissionDenied`` if HTTP would refuse one of these requests. ``peer`` is ``HOST:PORT`` of the client."""
+        client = ip_address(peer.rpartition(":")[0].strip("[]"))
+        if self._refuses_ipv4 and client.version == 4 and not client.is_loopback:
+            raise PermissionDenied(f"Permission denied: the HTTP API listens on IPv6 only; {WHY}")
+        may_write = not self._writers or any(client in network for network in self._writers)
+        async for counterpart in in_slices(counterparts):
+            method, _, path = counterpart.partition(" ")
+            for blocked in self._blocked:
+                if path.startswith(blocked) or (path.endswith("*") and blocked.startswith(path[:-1])):
+                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints has {blocked}; {WHY}")
+            if method != "GET" and not may_write:
+                raise PermissionDenied(f"Permission denied: {client} is not in http_config.allow_write_http_from; {WHY}")
+
+
+def _ruled(path: str, handler: Any, rules: _Rules) -> grpc.RpcMethodHandler[Any, Any]:
+    """The rules decode a request by themselves, because a method that is forwarded takes bytes."""
+    behaviour, row = behaviour_of(handler), COUNTERPARTS.get(path)
+    decode = handler.request_deserializer or (lambda data: data)
+    request_type = _request_type(path) if callable(row) else None
+
+    def counterparts(data: bytes | None) -> Iterable[str]:
+        """``data`` is None for the beginning of a stream of requests."""
+        if row is None:
+            raise PermissionDenied(f"{UNKNOWN}; {WHY}")
+        if isinstance(row, str):
+            return row.split(", ")
+        assert request_type is not None
+        return () if data is None else row(request_type.FromString(data))
+
+    async def admitted(data: bytes | None, context: Any) -> Any:
+        """Returns the request as the method takes it."""
+        try:
+            await rules.check(counterparts(data), peer_address(context))
+            return None if data is None else decode(data)
+        except DecodeError as error:
+            raise BadRequest(f"the request cannot be read: {error}") from None
+
+    async def first(data: bytes | None, context: Any) -> Any:
+        try:
+            return await admitted(data, context)
+        except RostraError as error:
+            await refuse(path, error, context)
+
+    async def each(requests: AsyncIterator[bytes], refusal: asyncio.Future[RostraError], context: Any) -> AsyncIterator[Any]:
+        async for data in requests:
+            try:
+                request = await admitted(data, context)
+            except RostraError as error:
+                refusal.set_result(error)
+                await asyncio.get_running_loop().create_future()  # the method must not take this for the end of the requests
+            yield request
+
+    async def unary(data: bytes, context: Any) -> Any:
+        return await behaviour(await first(data, context), context)
+
+    async def stream(data: Any, context: Any) -> AsyncIterator[Any]:
+        if handler.request_streaming:
+            await first(None, context)
+            refusal: asyncio.Future[RostraError] = asyncio.get_running_loop().create_future()
+            messages = until_refused(path, behaviour(each(data, refusal, context), context), refusal, context)
+        else:
+            messages = behaviour(await first(data, context), context)
+        async with aclosing(messages):
+            async for message in messages:
+                yield message
+
+    return with_behaviour(handler, unary, stream, takes_bytes=True)
+
+
+def _request_type(path: str) -> Any:
+    _, service, method = path.split("/")
+    return message_factory.GetMessageClass(descriptor_pool.Default().FindServiceByName(service).methods_by_name[method].input_type)

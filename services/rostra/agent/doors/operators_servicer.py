@@ -1,0 +1,45 @@
+"""ConsensusService for tokens at the server port. Client agents of version 0.2 call it for their operators."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from grpc import aio
+
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.errors import PermissionDenied
+from rostra.v1 import catalog_pb2, catalog_pb2_grpc, consensus_pb2, consensus_pb2_grpc
+
+
+class OperatorsByCatalog(consensus_pb2_grpc.ConsensusServiceServicer):
+    """The catalog behind ``channel`` judges the token, writes the audit log, and does the work."""
+
+    def __init__(self, channel: aio.Channel) -> None:
+        self._catalog = catalog_pb2_grpc.CatalogServiceStub(channel)
+
+    async def GetConfiguration(
+        self, request: consensus_pb2.GetConfigurationRequest, context: Any
+    ) -> consensus_pb2.GetConfigurationResponse:
+        asked = catalog_pb2.GetServersRequest(from_leader=request.from_leader)
+        answer: catalog_pb2.GetServersResponse = await answer_of(self._catalog.GetServers(asked, timeout=_left_s(context)))
+        return answer.servers
+
+    async def ChangeMember(self, request: consensus_pb2.ChangeMemberRequest, context: Any) -> consensus_pb2.ChangeMemberResponse:
+        if request.action != consensus_pb2.MEMBER_CHANGE_ACTION_REMOVE or request.only_at_index:  # a new member would get all secrets
+            raise PermissionDenied("Permission denied: a token can only remove a member, without only_at_index")
+        asked = catalog_pb2.RemoveServerRequest(id=request.member.id)
+        answer = await answer_of(self._catalog.RemoveServer(asked, timeout=_left_s(context)))
+        return consensus_pb2.ChangeMemberResponse(index=answer.index)
+
+    async def TransferLeadership(
+        self, request: consensus_pb2.TransferLeadershipRequest, context: Any
+    ) -> consensus_pb2.TransferLeadershipResponse:
+        asked = catalog_pb2.HandOverLeadershipRequest(node_id=request.node_id)
+        answer = await answer_of(self._catalog.HandOverLeadership(asked, timeout=_left_s(context)))
+        return consensus_pb2.TransferLeadershipResponse(leader=answer.leader)
+
+
+def _left_s(context: Any) -> float:
+    remaining: float | None = context.time_remaining()
+    return HOLD_S if remaining is None else remaining

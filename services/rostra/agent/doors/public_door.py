@@ -1,0 +1,98 @@
+"""The gRPC port for clients, which a process with the gateway has (docs/design/doors.md)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import Any, Final, cast
+
+import grpc
+from grpc import aio
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.doors.default_token import with_default_token
+from rostra.agent.doors.gossip_servicer import PublicGossip
+from rostra.agent.doors.http_rules import with_http_rules
+from rostra.agent.doors.parts import SERVICES_OF, credentials, socket_ownership
+from rostra.agent.upstream.current_catalog import CurrentCatalog
+from rostra.agent.upstream.server_channel import ServerChannel
+from rostra.common.accepting import GRPC_SHARE, open_files_limit
+from rostra.common.listening import UNIX
+from rostra.common.model.addresses import host_port
+from rostra.common.rpc.caller import CLIENT, peer_address
+from rostra.common.rpc.doors import Door, Readiness
+from rostra.common.rpc.forward import forward, readiness
+from rostra.common.rpc.gate import guarded
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.rated_methods import with_rates
+from rostra.common.rpc.who_may_call import Listener
+from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
+from rostra.v1 import gossip_pb2_grpc
+
+FORWARDED_ROLES: Final = ("gossip", "catalog", "local")
+"""If one of these roles runs in another process, the public gRPC door of the gateway forwards requests to it."""
+
+
+def public_door(assembly: Assembly, here: Readiness) -> Door:
+    settings = assembly.settings
+    return Door(
+        "gRPC port",
+        [
+            f"unix:{host.removeprefix(UNIX)}" if host.startswith(UNIX) else host_port(host, settings.ports.grpc)
+            for host in settings.addresses.grpc
+        ],
+        *_public(assembly, here),
+        credentials(assembly.wiring.certificates.grpc),
+        ownership=socket_ownership(settings),
+        is_optional="grpc" in settings.ports.unasked,
+        max_connections=int(open_files_limit() * GRPC_SHARE),
+    )
+
+
+def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
+    """Returns the services of port 8502 and their readiness: the public services, in this process or forwarded to another one."""
+    wiring, hub = assembly.wiring, assembly.hub
+    handlers, ready = Handlers(), dict(here)
+    is_enforced = assembly.settings.acl.enabled and not assembly.settings.acl.report_only  # then only a catalog that the views accept
+    for role in FORWARDED_ROLES:
+        if wiring.is_here(role):
+            continue
+        if role == "catalog" and (assembly.settings.roles.catalog_by_gossip or len(wiring.addresses(role)) > 1 or is_enforced):
+            assert assembly.upstreams is not None
+            assert hub is not None
+            current = CurrentCatalog(assembly.upstreams, hub)
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], cast("aio.Channel", ServerChannel(current)))))
+            ready |= {f"rostra.v1.{service}": current.is_known for service in SERVICES_OF[role]}
+        elif wiring.addresses(role):
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.channel(role))))
+            ready |= readiness(SERVICES_OF[role], wiring.channel(role))
+    handlers.merge(wiring.handlers)
+    if hub is not None and wiring.reaches("gossip"):
+        gossip = PublicGossip(wiring.channel("gossip"), hub.callers, assembly.identity.name)  # type: ignore[abstract] # only public methods
+        handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, gossip)
+    shown = guarded(handlers, Listener.GRPC_PORT)
+    rated = with_rates(shown, assembly.rates, for_clients=True)
+    if assembly.tokens is not None:
+        rated = with_default_token(rated, assembly.tokens)
+    return with_http_rules(rated, assembly.settings), {service: ask for service, ask in ready.items() if service in shown.services}
+
+
+def _naming_client(forwarded: Handlers) -> Handlers:
+    """The same methods. They pass the address of the caller on, for the audit log."""
+
+    def naming(handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        behaviour = behaviour_of(handler)
+
+        async def unary(request: bytes, context: Any) -> Any:
+            CLIENT.set(peer_address(context))
+            return await behaviour(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[bytes]:
+            CLIENT.set(peer_address(context))
+            async with aclosing(behaviour(request, context)) as messages:
+                async for message in messages:
+                    yield message
+
+        return with_behaviour(handler, unary, stream)
+
+    return Handlers({path: naming(handler) for path, handler in forwarded.methods.items()})

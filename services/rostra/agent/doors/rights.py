@@ -1,0 +1,125 @@
+"""Tokens at the server port and at role doors. Consensus and gossip know no tokens, so the door asks a catalog."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, Final
+
+from grpc import aio
+
+from rostra.agent.assembly import Assembly
+from rostra.agent.upstream.in_turn import ask_in_turn
+from rostra.common.access.levels import Resource
+from rostra.common.access.questions import Question
+from rostra.common.durable import replace_file
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.servers import is_server, server_address
+from rostra.common.role_clients.access import AccessClient
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient
+from rostra.common.rpc.who_may_call import Right
+from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
+from rostra.v1 import acl_replication_pb2, acl_replication_pb2_grpc
+
+log = logging.getLogger("rostra.agent")
+
+LOOK_S: Final = 1.0
+NOTE: Final = "catalog-has-acl"
+"""A file in the data folder, so that the process is not open between its start and the first answer of its catalog."""
+OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
+
+
+class DoorRights:
+    """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
+    ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
+
+    def __init__(self, assembly: Assembly) -> None:
+        self._assembly = assembly
+        self._acl = assembly.settings.acl
+        self._watch: asyncio.Task[None] | None = None
+        wiring = assembly.wiring
+        self._is_on = self._acl.enabled
+        self.may_change = not self._is_on and wiring.is_here("consensus") and not wiring.is_here("catalog") and wiring.reaches("catalog")
+        self._note = assembly.path / NOTE if assembly.path is not None else None
+        if self.may_change and self._note is not None:
+            self._is_on = self._note.exists()
+
+    @property
+    def is_on(self) -> bool:
+        return self._is_on or self._assembly.is_catalog_closed()
+
+    async def start(self) -> None:
+        if self.may_change:
+            await self._look()
+            self._watch = asyncio.create_task(self._keep_looking(), name="access control of the catalog")
+
+    async def stop(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+
+    async def require(self, right: Right) -> None:
+        """As ``TokenRights.require``."""
+        if (self._acl.enabled and self._acl.report_only) or (self.may_change and not self.is_on):
+            return
+        question = Question(right.resource, right.level, self._assembly.identity.name if right.resource is Resource.AGENT else "")
+        try:
+            accessor_id, verdicts = await self._ask(lambda channel: AccessClient(channel).explain([question]))
+        except Unsupported:
+            if self.is_on:
+                raise PermissionDenied(OFF_THERE) from None
+            return
+        except NoServers:
+            if self.is_on:
+                raise
+            return  # a node without access control must be able to join its first server
+        if not any(verdict.allowed for verdict in verdicts):
+            lacking = f"{right.resource}:{right.level.word}"
+            raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
+
+    async def _ask(self, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
+        """Asks the catalog of this node, or else the servers that gossip shows."""
+        wiring, datacenter = self._assembly.wiring, self._assembly.identity.datacenter
+        if wiring.reaches("catalog"):
+            return await ask(wiring.channel("catalog"))
+
+        async def ask_at(address: str) -> Any:
+            async with wiring.connector.connect(address) as channel:
+                return await ask(channel)
+
+        members, _ = await self._assembly.gossip().list_members("lan", MemberStatus.ALIVE)
+        addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
+        return await ask_in_turn(addresses, ask_at, NoServers(), again=True)
+
+    async def _keep_looking(self) -> None:
+        while True:
+            await asyncio.sleep(LOOK_S)
+            await self._look()
+
+    async def _look(self) -> None:
+        """Only a catalog with access control has this method. While the catalog is silent, its last answer counts."""
+        stub = acl_replication_pb2_grpc.AclReplicationServiceStub(self._assembly.wiring.channel("catalog"))
+        try:
+            await answer_of(stub.GetAclReplication(acl_replication_pb2.GetAclReplicationRequest(), timeout=LOOK_S))
+        except Unsupported:
+            catalog = CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
+            with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed
+                async with catalog.write() as stream:
+                    await self._switch(is_on=bool(stream.refusal))
+        except RostraError:
+            pass
+        else:
+            await self._switch(is_on=True)
+
+    async def _switch(self, *, is_on: bool) -> None:
+        if is_on == self.is_on:
+            return
+        self._is_on = is_on
+        if self._note is not None:
+            with contextlib.suppress(OSError):  # on a full disk, only the next start is less safe
+                await asyncio.to_thread(partial(replace_file, self._note, b"") if is_on else self._note.unlink)
+        if is_on:
+            log.warning("the catalog has access control, and this process lacks the acl block")

@@ -1,0 +1,122 @@
+"""The datacenters that this process can reach: their names, from its catalog, and views of each one that is used."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from rostra.agent.upstream.any_catalog import AnyCatalog
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.servers import Datacenter
+from rostra.common.views.hub import Hub
+from rostra.common.views.limited_reader import LimitedReader
+from rostra.errors import NoPath, RostraError
+
+POLL_S: Final = 2.0
+FIRST_POLL_S: Final = 0.25
+"""Interval until a catalog has answered for the first time."""
+
+
+class LimitedDatacenters:
+    """The other datacenters for the dns role, read with the token that ``secret`` returns."""
+
+    def __init__(self, datacenters: DatacenterViews, secret: Callable[[], str]) -> None:
+        self._datacenters = datacenters
+        self._secret = secret
+        self._readers: dict[Hub, LimitedReader] = {}
+
+    def knows(self, datacenter: str) -> bool:
+        return self._datacenters.knows(datacenter)
+
+    def reach(self, datacenter: str) -> LimitedReader:
+        """Returns a reader for the views of another datacenter; the same one as long as the views are the same. Raises ``NoPath``."""
+        hub = self._datacenters.reach(datacenter)
+        if hub not in self._readers:
+            self._readers[hub] = LimitedReader(hub, hub.callers, self._secret)
+        return self._readers[hub]
+
+
+class DatacenterViews:
+    """Has a hub for each other datacenter, created at its first use. All hubs use the catalogs of this datacenter, which forward the
+    requests."""
+
+    name = "datacenters"
+
+    def __init__(self, own: str, catalogs: AnyCatalog, make_hub: Callable[[str], Hub]) -> None:
+        self._own = own
+        self._catalogs = catalogs
+        self._make_hub = make_hub
+        self._known: Mapping[str, Datacenter] = {}
+        self._hubs: dict[str, Hub] = {}
+        self._wanted: asyncio.Queue[Hub] = asyncio.Queue()
+
+    def knows(self, datacenter: str) -> bool:
+        """Whether another datacenter had a live server at the last poll."""
+        return datacenter.lower() in self._known
+
+    def reach(self, datacenter: str) -> Hub:
+        """Returns the views of another datacenter. Raises ``NoPath``."""
+        name = datacenter.lower()
+        if name not in self._known:
+            raise NoPath
+        if name not in self._hubs:
+            hub = self._hubs[name] = self._make_hub(self._known[name].name)
+            self._wanted.put_nowait(hub)
+        return self._hubs[name]
+
+    def servers(self, datacenter: str) -> Sequence[str]:
+        """Returns ``HOST:PORT`` of each server of another datacenter. Raises ``NoPath``."""
+        known = self._known.get(datacenter.lower())
+        if known is None:
+            raise NoPath
+        return known.servers
+
+    async def coordinates(self, datacenter: str) -> Mapping[str, Coordinate]:
+        """Returns the coordinates of the nodes of another datacenter, by name. Raises ``NoPath``."""
+        known = self._known.get(datacenter.lower())
+        if known is None:
+            raise NoPath
+        return await self._catalogs.list_node_coordinates(known.name)
+
+    async def list(self) -> Sequence[str]:
+        """Returns the names of all datacenters, nearest first. Raises if no catalog answers."""
+        return [each.name for each in await self._look()]
+
+    async def _look(self) -> Sequence[Datacenter]:
+        found = await self._catalogs.list_datacenters()
+        self._known = {each.name.lower(): each for each in found if each.name.lower() != self._own.lower()}
+        return found
+
+    # The interface of a role
+
+    @property
+    def ready(self) -> bool:
+        return True
+
+    async def start(self) -> None:
+        """Does nothing: there is nothing to bind."""
+
+    async def run(self) -> None:
+        """Runs until it is cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._poll(), name="datacenters: poll")
+            while True:
+                hub = await self._wanted.get()
+                tasks.create_task(hub.run(), name="datacenters: views")
+
+    async def stop(self) -> None:
+        """Does nothing: there is nothing to close."""
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {"consul": {"known_datacenters": str(len(self._known) + 1)}}
+
+    async def _poll(self) -> None:
+        pause_s = FIRST_POLL_S
+        while True:
+            try:
+                await self._look()
+                pause_s = POLL_S
+            except RostraError:
+                pass  # the last list stays valid until a catalog answers again
+            await asyncio.sleep(pause_s)

@@ -1,0 +1,157 @@
+"""Finds the servers: from the gossip member list, from consensus, or through a catalog."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from typing import Final, Protocol
+
+from rostra.agent.upstream.any_catalog import AnyCatalog
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.servers import is_rostra_agent, is_server, server_address
+from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
+from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
+from rostra.common.rpc.channels import Connector
+from rostra.common.views.upstreams import Upstream
+from rostra.errors import RostraError
+
+RETRY_S: Final = 0.5
+
+
+class MemberWatch(Protocol):
+    """The method of the gossip client that ``ServersByGossip`` uses."""
+
+    def watch_members(self, pool: str = "lan") -> AsyncIterator[MemberEvent]: ...
+
+
+class MemberList(Protocol):
+    """The method of the gossip client that ``RaftByGossip`` uses."""
+
+    async def list_members(
+        self, pool: str = "lan", status: MemberStatus | None = None, timeout_s: float | None = None
+    ) -> tuple[Sequence[Member], bool]: ...
+
+
+class ServersByGossip:
+    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.common.views.upstreams.Upstreams``)."""
+
+    def __init__(self, gossip: MemberWatch, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:
+        """``joins``: the configured addresses of members to join."""
+        self._gossip = gossip
+        self._identity = identity
+        self._connector = connector
+        self._joins = joins
+        self._servers: dict[str, Member] = {}
+        self._agents: set[str] = set()
+        self._upstreams: dict[str, Upstream] = {}
+
+    def candidates(self) -> Sequence[Upstream]:
+        return tuple(self._upstreams.values())
+
+    def sought(self) -> Sequence[str]:
+        """Returns the servers that have not left, including failed ones. Returns the addresses to join if no server was ever seen."""
+        return sorted(server_address(server) for server in self._servers.values()) or self._joins
+
+    def population(self) -> int:
+        """Returns the number of live agents in the datacenter, including this one."""
+        return len(self._agents)
+
+    async def run(self) -> None:
+        """Follows the member list until it is cancelled."""
+        while True:
+            try:
+                async for event in self._gossip.watch_members():
+                    self._take(event)
+            except RostraError:
+                pass  # gossip is unavailable; the last known servers may still be alive
+            await asyncio.sleep(RETRY_S)
+
+    def _take(self, event: MemberEvent) -> None:
+        match event:
+            case Members():
+                servers = {member.name: member for member in event.members if self._is_server(member)}
+                self._servers = servers or self._servers  # the list is empty at first if gossip has just started
+                self._agents = {member.name for member in event.members if self._is_agent(member)}
+            case MemberChange(member=member) if event.kind is not MemberChangeKind.REAPED and self._is_server(member):
+                self._servers[member.name] = member
+            case MemberChange(member=member):
+                self._servers.pop(member.name, None)
+            case Settled():
+                return
+        if isinstance(event, MemberChange):
+            (self._agents.add if self._is_agent(event.member) else self._agents.discard)(event.member.name)
+        alive = [server_address(server) for server in self._servers.values() if server.status is MemberStatus.ALIVE]
+        known, connect = self._upstreams, self._connector.connect
+        self._upstreams = {address: known.get(address) or Upstream(address, connect(address)) for address in alive}
+
+    def _is_agent(self, member: Member) -> bool:
+        return is_rostra_agent(member.tags, self._identity.datacenter) and member.status is MemberStatus.ALIVE
+
+    def _is_server(self, member: Member) -> bool:
+        return is_server(member.tags, self._identity.datacenter) and member.status is not MemberStatus.LEFT
+
+
+class CatalogServers:
+    """The Raft configuration of a datacenter; empty: this one. A catalog judges each request, and records the changes."""
+
+    def __init__(self, catalogs: AnyCatalog, datacenter: str = "") -> None:
+        self._catalogs = catalogs
+        self._datacenter = datacenter
+
+    async def configuration(self, *, stale: bool = False) -> Configuration:
+        return await self._catalogs.get_servers(self._datacenter, stale=stale)
+
+    async def remove(self, member: RaftMember) -> None:
+        await self._catalogs.remove_server(member, self._datacenter)
+
+    async def transfer_leader(self, node_id: str = "") -> None:
+        await self._catalogs.hand_over_leadership(node_id, self._datacenter)
+
+
+class RaftByGossip(CatalogServers):
+    """The servers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list."""
+
+    def __init__(self, catalogs: AnyCatalog, gossip: MemberList, datacenter: str, leader: LeaderSource) -> None:
+        super().__init__(catalogs)
+        self._gossip = gossip
+        self._own = datacenter
+        self._leader = leader
+
+    async def leader_address(self) -> str:
+        return self._leader.contact.leader_address
+
+    async def peers(self) -> Sequence[str]:
+        members, _ = await self._gossip.list_members("lan", timeout_s=1.0)
+        return sorted(server_address(each) for each in members if is_server(each.tags, self._own) and each.status is not MemberStatus.LEFT)
+
+
+class _Contact(Protocol):
+    @property
+    def leader_address(self) -> str: ...
+
+
+class LeaderSource(Protocol):
+    """The part of the hub that knows the leader."""
+
+    @property
+    def contact(self) -> _Contact: ...
+
+
+class RaftByConsensus(CatalogServers):
+    """The servers for a gateway that can reach consensus. Consensus knows a new leader earlier than the views do."""
+
+    def __init__(self, catalogs: AnyCatalog, consensus: ConsensusClient, leader: LeaderSource) -> None:
+        super().__init__(catalogs)
+        self._consensus = consensus
+        self._leader = leader
+
+    async def leader_address(self) -> str:
+        try:
+            return (await self._consensus.get_status(timeout_s=1.0)).leadership.leader_address
+        except RostraError:
+            return self._leader.contact.leader_address
+
+    async def peers(self) -> Sequence[str]:
+        configuration = await self._consensus.get_configuration(timeout_s=1.0)
+        return sorted(member.address for member in configuration.members)

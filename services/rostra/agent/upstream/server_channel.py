@@ -1,0 +1,118 @@
+"""A channel to the server that provides this process's views, whichever that is. Through it, the gRPC port of a client agent forwards the
+services of the catalog (``rostra.common.rpc.forward``).
+
+A single call moves to the next server with the views. A stream ends with ``UNAVAILABLE`` if its server is lost, and the program opens it
+again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
+from functools import partial
+from typing import Any, Final
+
+import grpc
+from grpc import aio
+
+from rostra.agent.upstream.current_catalog import CurrentCatalog
+from rostra.common.rpc.rated_methods import OPERATIONS
+from rostra.common.rpc.rates import Operation
+from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, error_from_rpc, grpc_status
+from rostra.errors import Busy, RostraError
+
+MAX_STREAMS: Final = 500
+MAX_CALLS: Final = 300
+"""Most streams and single calls at a time. They share a connection with the agent's own requests, and a server accepts 1000 on it."""
+_LOST: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
+
+
+class ServerChannel:
+    """The part of ``aio.Channel`` that ``forward`` uses. Messages are bytes, and every error is an ``AioRpcError``."""
+
+    def __init__(self, current: CurrentCatalog) -> None:
+        self._current = current
+        self._calls = _Places(MAX_CALLS, "calls")
+        self._streams = _Places(MAX_STREAMS, "streams")
+
+    def unary_unary(self, path: str) -> Any:
+        return partial(self._ask, path)
+
+    def unary_stream(self, path: str) -> Any:
+        return lambda request: _Stream(self._current, self._streams, lambda channel: channel.unary_stream(path)(request))
+
+    def stream_stream(self, path: str) -> Any:
+        return lambda: _Stream(self._current, self._streams, lambda channel: channel.stream_stream(path)())
+
+    async def _ask(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
+        """Only a read is sent again after it may have reached a server. A server's own errors are passed on as they are."""
+
+        async def attempt(channel: aio.Channel) -> Any:
+            call: Any = channel.unary_unary(path)
+            try:
+                return await call(request, timeout=timeout, **options)
+            except aio.AioRpcError as error:
+                if error.code() in _LOST and all(key != DETAIL_KEY for key, _ in error.trailing_metadata() or ()):
+                    raise error_from_rpc(error) from None
+                raise
+
+        with _as_status(), self._calls.taken():
+            return await self._current.ask(attempt, repeats=OPERATIONS.get(path) is Operation.READ)
+
+
+class _Places:
+    def __init__(self, limit: int, what: str) -> None:
+        self._free = limit
+        self._refusal = f"this agent passes on at most {limit} {what} at a time: use another agent, or a server"
+
+    @contextmanager
+    def taken(self) -> Iterator[None]:
+        """Raises ``Busy`` if none is free."""
+        if not self._free:
+            raise Busy(self._refusal)
+        self._free -= 1
+        try:
+            yield
+        finally:
+            self._free += 1
+
+
+class _Stream:
+    """A call that begins when its answers are read. Requests wait until then."""
+
+    def __init__(self, current: CurrentCatalog, places: _Places, begin: Any) -> None:
+        self._current = current
+        self._places = places
+        self._begin = begin
+        self._call: Any = None
+        self._has_begun = asyncio.Event()
+
+    async def write(self, request: bytes) -> None:
+        await self._has_begun.wait()
+        await self._call.write(request)
+
+    async def done_writing(self) -> None:
+        await self._has_begun.wait()
+        await self._call.done_writing()
+
+    def cancel(self) -> None:
+        if self._call is not None:
+            self._call.cancel()
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        with _as_status(), self._places.taken():
+            self._call = self._begin(await self._current.channel())
+            server = self._current.address
+            self._has_begun.set()
+            while (answer := await self._current.unless_silent(self._call.read(), server)) is not aio.EOF:
+                yield answer
+
+
+@contextmanager
+def _as_status() -> Iterator[None]:
+    try:
+        yield
+    except RostraError as error:
+        detail = aio.Metadata((DETAIL_KEY, detail_from_error(error).SerializeToString()))
+        raise aio.AioRpcError(grpc_status(error), aio.Metadata(), detail, str(error)) from None

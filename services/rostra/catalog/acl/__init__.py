@@ -1,0 +1,10 @@
+"""The records of access control: tokens, policies, roles, auth methods and binding rules.
+
+``servicer``              AclService; ``lists`` has its lists in pages
+``writes``                makes a command from a client's record; ``first_token`` checks a bootstrap; pure
+``logins``                verifies credentials
+``leader``                begins access control, and removes expired tokens
+``primary``               forwards writes to the primary datacenter
+``replica``               copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure
+``replication_servicer``  AclReplicationService: what other datacenters copy, and how the copies here are
+"""

@@ -1,0 +1,44 @@
+"""Compares the policies, roles and tokens of a secondary datacenter with those of the primary one. Pure.
+
+Records that were made here are never removed, unless a copy has the same ID, name or secret.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Set
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Copied, RemoveAccess, SetAccess
+from rostra.errors import Conflict
+
+COPIED: Final = (AccessKind.POLICY, AccessKind.ROLE, AccessKind.TOKEN)
+"""In the order in which they are written: each may link to the ones before."""
+BUILT_IN: Final = frozenset({MANAGEMENT_POLICY, ANONYMOUS_TOKEN})
+
+
+def to_write(tables: AccessTables, received: Iterable[Copied], primary: str) -> Iterator[SetAccess]:
+    """The commands that store those of the received records that are new or different."""
+    for record in received:
+        old = tables.find(kind_of(record), access_key(record))
+        copy = replace(record, create_index=0, modify_index=0, origin=primary)
+        if old is None or replace(old, create_index=0, modify_index=0) != copy:
+            yield SetAccess(copy, create=old is None)
+
+
+def to_remove(tables: AccessTables, removed: Iterable[tuple[AccessKind, str]]) -> Iterator[RemoveAccess]:
+    """The commands that remove these records, if they are copies."""
+    for kind, key in removed:
+        old = tables.by_kind[kind].get(key)
+        if old is not None and old.origin and key not in BUILT_IN:
+            yield RemoveAccess(kind, key)
+
+
+def missing(tables: AccessTables, received: Mapping[AccessKind, Set[str]], *, tokens: bool) -> list[tuple[AccessKind, str]]:
+    """The records that the primary datacenter does not have. ``received`` has the keys of all its records. Raises ``Conflict`` if it
+    has not even the built-in ones: such an answer must not remove anything."""
+    if MANAGEMENT_POLICY not in received[AccessKind.POLICY] or (tokens and ANONYMOUS_TOKEN not in received[AccessKind.TOKEN]):
+        raise Conflict("the primary datacenter has sent no built-in records: its access control has not begun")
+    return [(kind, key) for kind in COPIED for key, _ in tables.by_kind[kind].items() if key not in received[kind]]

@@ -1,0 +1,125 @@
+"""What the leader does for access control: it creates the built-in records and the configured management token, removes expired tokens, and
+makes the first management token (https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters#reset-the-acl-system).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+import uuid
+from collections.abc import Callable
+from typing import Final
+
+from rostra.catalog.acl.first_token import check_first_token
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.model.access import MANAGEMENT_POLICY, BeginAccess, ExpireTokens, Token, digest
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+TRY_AGAIN_S: Final = 1.0
+"""Pause after a write failed, and shortest time between two removals of expired tokens."""
+LONGEST_SLEEP_S: Final = 3600.0
+"""The clock may be set while the leader waits for the next token to expire."""
+
+
+class AccessLeader:
+    """Works while this server leads."""
+
+    def __init__(self, parts: CatalogParts, settings: AccessSettings, clock_ns: Callable[[], int] = time.time_ns) -> None:
+        self._driver = parts.driver
+        self._reads = parts.reads
+        self._writes = parts.writes
+        self._leadership = parts.leadership
+        self._settings = settings
+        self._clock_ns = clock_ns
+        self._last_problem = ""
+
+    async def bootstrap(self, token: Token, request_id: bytes) -> None:
+        """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
+        fresh: what it refuses is not proposed."""
+        reset_index = await asyncio.to_thread(self._read_reset_file)
+        if request_id not in self._driver.state.results:
+            check_first_token(self._driver.state.store, token, reset_index)
+        await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
+        if not reset_index or self._settings.reset_file is None:
+            return
+        await asyncio.to_thread(self._settings.reset_file.unlink, missing_ok=True)
+        old = [
+            each.accessor_id for each in self._driver.state.store.access.tokens if _manages(each) and each.accessor_id != token.accessor_id
+        ]
+        log.warning("access control was reset: the old management tokens are still valid", extra={"accessors": old})
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        wake = asyncio.Event()
+        forget = self._leadership.listen(wake.set)
+        changes = asyncio.ensure_future(self._watch(wake))
+        try:
+            while True:
+                wake.clear()
+                sleep_s = await self._step() if self._leadership.current.is_leader else LONGEST_SLEEP_S
+                try:
+                    async with asyncio.timeout(sleep_s):
+                        await wake.wait()
+                except TimeoutError:
+                    pass
+        finally:
+            changes.cancel()
+            forget()
+
+    async def _step(self) -> float:
+        """Does what is due. Returns the seconds until the next step."""
+        term = self._leadership.current.term
+        try:
+            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+            if (command := self._beginning()) is not None:
+                await self._writes.write(command, only_in_term=term)
+            tokens = self._driver.state.store.access.tokens
+            if 0 < tokens.next_expiration_ns <= self._clock_ns():
+                await self._writes.write(ExpireTokens(), only_in_term=term)
+        except RostraError as error:
+            if str(error) != self._last_problem:
+                self._last_problem = str(error)
+                log.warning("access control cannot be written", extra={"reason": str(error)})
+            return TRY_AGAIN_S
+        self._last_problem = ""
+        if not tokens.next_expiration_ns:
+            return LONGEST_SLEEP_S
+        return min(max((tokens.next_expiration_ns - self._clock_ns()) / 1e9, TRY_AGAIN_S), LONGEST_SLEEP_S)
+
+    def _beginning(self) -> BeginAccess | None:
+        """The command that creates what is missing, or None."""
+        access, secret = self._driver.state.store.access, self._settings.initial_management
+        if secret and access.tokens.find(digest(secret)) is None:
+            return BeginAccess(Token(str(uuid.uuid4()), secret, "Master Token"), configured=True)
+        return None if MANAGEMENT_POLICY in access.policies else BeginAccess()
+
+    async def _watch(self, wake: asyncio.Event) -> None:
+        while True:
+            await self._driver.publications.changed((ACCESS_TOPIC,))
+            wake.set()
+
+    def _read_reset_file(self) -> int:
+        """The reset index in the file; 0 if there is no file, or no number in it."""
+        if self._settings.reset_file is None:
+            return 0
+        try:
+            text = self._settings.reset_file.read_text(errors="replace").strip()
+        except FileNotFoundError:
+            return 0
+        except OSError as error:
+            log.warning("the reset file cannot be read", extra={"reason": str(error)})
+            return 0
+        if not text.isascii() or not text.isdigit():
+            log.warning("the reset file has no number", extra={"path": str(self._settings.reset_file)})
+            return 0
+        return int(text[:20])
+
+
+def _manages(token: Token) -> bool:
+    return any(link.id == MANAGEMENT_POLICY for link in token.policies)

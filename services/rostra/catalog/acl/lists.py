@@ -1,0 +1,86 @@
+"""Lists of the records of access control, in pages. There can be 100,000 tokens, which take seconds to encode."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog.serving.access_reads import shown
+from rostra.catalog.store.access_tables import AccessTable, AccessTables
+from rostra.common.filters import compile_filter
+from rostra.common.filters.access import ACCESS
+from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Role, Token
+from rostra.common.model.proto_access import access_record_to_proto
+from rostra.common.rpc.pages import PAGE_BYTES
+from rostra.common.rpc.time_slices import begin_request
+from rostra.errors import BadRequest
+from rostra.v1 import acl_pb2
+
+CHUNK: Final = 16
+"""Records between two checks of the clock."""
+
+Test = Callable[[AccessRecord], bool]
+
+
+class Filters(Struct, frozen=True):
+    """Selects records by what they link to: the ID of a policy or role, the name of an auth method, or that of a service identity.
+    ``expression`` may be set besides."""
+
+    policy: str = ""
+    role: str = ""
+    auth_method: str = ""
+    service: str = ""
+    expression: str = ""
+
+    def test(self, kind: AccessKind) -> Test:
+        """Whether a record of that kind, as answers show it, is selected. Raises ``BadRequest`` for contradictory or invalid filters."""
+        if sum(map(bool, (self.policy, self.role, self.auth_method, self.service))) > 1:
+            raise BadRequest("can only filter by one of policy, role, or methodName at a time", field="policy")
+        expression = compile_filter(self.expression, ACCESS[kind]) if self.expression else None
+        return lambda record: self._matches(record) and (expression is None or expression(record))
+
+    def _matches(self, record: AccessRecord) -> bool:
+        if self.policy and isinstance(record, Role | Token):
+            return _links_to(record.policies, self.policy)
+        if self.role and isinstance(record, Token):
+            return _links_to(record.roles, self.role)
+        if self.auth_method and isinstance(record, Token | BindingRule):
+            return record.auth_method.lower() == self.auth_method.lower()
+        if self.service and isinstance(record, Token):
+            return any(identity.service == self.service for identity in record.service_identities)
+        return True
+
+
+async def list_page(
+    tables: AccessTables,
+    kind: AccessKind,
+    test: Test,
+    show: Callable[[AccessRecord], AccessRecord] = lambda record: record,
+    *,
+    after: str = "",
+    paged: bool = False,
+) -> tuple[Sequence[acl_pb2.AclRecord], str]:
+    """The records behind the key ``after``, in order of key, tokens without their secrets. ``show`` blanks what the caller may not see.
+    With ``paged``, only as many as fit into a page, and the last key if there may be more."""
+    table: AccessTable[AccessRecord] = tables.by_kind[kind]
+    page: list[acl_pb2.AclRecord] = []
+    size, time_slice = 0, await begin_request()
+    while chunk := table.behind(after, CHUNK):
+        for after, stored in chunk:
+            record = show(shown(tables, stored))
+            if not test(record):
+                continue
+            page.append(access_record_to_proto(replace(record, secret_id="") if isinstance(record, Token) else record))
+            size += page[-1].ByteSize()
+            if paged and size >= PAGE_BYTES:
+                return page, after
+        if time_slice.is_over():
+            await time_slice.next()
+    return page, ""
+
+
+def _links_to(links: Sequence[Link], record_id: str) -> bool:
+    return any(link.id == record_id.lower() for link in links)

@@ -1,0 +1,81 @@
+"""From a verified identity and the binding rules of its auth method to the links of a token. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from rostra.catalog.store.access_tables import AccessTables
+from rostra.common.filters import compile_filter
+from rostra.common.filters.logins import LOGIN, Identity
+from rostra.common.filters.selectors import UnknownValue
+from rostra.common.model.access import BindingRule, Link, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token
+from rostra.common.model.access_rules import fill_variables, is_identity
+from rostra.errors import PermissionDenied
+
+
+class Binder:
+    """Joins what the matching rules grant. ``is_registered`` says whether the catalog has a service or node with exactly this name."""
+
+    def __init__(self, tables: AccessTables, identity: Identity, datacenter: str, is_registered: Callable[[str, str], bool]) -> None:
+        self._tables = tables
+        self._identity = identity
+        self._datacenter = datacenter
+        self._is_registered = is_registered
+        self._services: list[ServiceIdentity] = []
+        self._nodes: list[NodeIdentity] = []
+        self._roles: list[Link] = []
+        self._policies: list[Link] = []
+        self._templated: list[TemplatedPolicy] = []
+
+    def add(self, rule: BindingRule) -> None:
+        """Adds what the rule grants, if its selector matches. Roles and policies that do not exist are left out, as in Consul. Raises
+        ``BadRequest`` for a selector that this version cannot read."""
+        if rule.selector and not compile_filter(rule.selector, LOGIN)(self._identity):
+            return
+        match rule.bind_type:
+            case "service":
+                self._services.append(ServiceIdentity(self._name(rule.bind_name, "service")))
+            case "node":
+                self._nodes.append(NodeIdentity(self._name(rule.bind_name, "node"), self._datacenter))
+            case "role":
+                self._add_link(self._roles, self._fill(rule.bind_name), "role")
+            case "policy":
+                self._add_link(self._policies, self._fill(rule.bind_name), "policy")
+            case "templated-policy":
+                name = self._name(rule.template_variable, "templated-policy") if rule.template_variable else ""
+                self._templated.append(TemplatedPolicy(rule.bind_name, name))
+            case _:
+                pass  # a type of a later version grants nothing
+
+    def links(self) -> Token:
+        """A token without IDs that has all links. Raises ``PermissionDenied`` if there are none."""
+        if not (self._services or self._nodes or self._roles or self._policies or self._templated):
+            raise PermissionDenied("Permission denied")
+        return Token(
+            "",
+            policies=tuple(self._policies),
+            roles=tuple(self._roles),
+            service_identities=tuple(self._services),
+            node_identities=tuple(self._nodes),
+            templated_policies=tuple(self._templated),
+        )
+
+    def _fill(self, template: str, *, lower: bool = False) -> str:
+        try:
+            return fill_variables(template, self._identity, lower=lower)
+        except UnknownValue as error:
+            raise PermissionDenied(f"cannot compute the bind name {template}: {error}") from None
+
+    def _name(self, template: str, kind: str) -> str:
+        """The name of a service or node. Values are put into it in lower case, as in Consul, unless the catalog has the name as it is."""
+        name = self._fill(template)
+        if not self._is_registered("node" if kind == "node" else "service", name):
+            name = self._fill(template, lower=True)
+        if not is_identity(name):
+            raise PermissionDenied(f'computed "{kind}" bind name for bind target is invalid: "{name}"')
+        return name
+
+    def _add_link(self, links: list[Link], name: str, kind: str) -> None:
+        found = (self._tables.roles if kind == "role" else self._tables.policies).find(name.lower())
+        if found is not None:
+            links.append(Link(found.id))

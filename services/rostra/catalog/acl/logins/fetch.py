@@ -1,0 +1,139 @@
+"""One HTTP request to a system that verifies credentials. Proxies are not used."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Any, Final
+from urllib.parse import urljoin
+
+import httptools
+from msgspec import DecodeError, Struct, json
+
+from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
+from rostra.common.client_tls import client_context
+from rostra.errors import BadRequest, Unavailable
+
+TIMEOUT_S: Final = 4.0
+"""For the whole request: look-up of the name, connection, answer, and redirects. A login makes up to two, and its client waits 10 s."""
+MAX_BYTES: Final = 1 << 20
+"""Largest answer, with its head."""
+MAX_REDIRECTS: Final = 10
+ACCEPT: Final = "application/json, application/jwk-set+json, */*;q=0.1"
+"""Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of an answer is not checked."""
+_REDIRECTS: Final = (301, 302, 303, 307, 308)
+_REDIRECTS_WITH_BODY: Final = (307, 308)
+_CHUNK: Final = 65_536
+
+
+class Page(Struct, frozen=True):
+    """The answer of ``target``."""
+
+    target: Target
+    status: int
+    body: bytes
+    location: str = ""
+
+    def json(self) -> dict[str, Any]:
+        """The JSON object of a successful answer. Raises ``Unavailable`` for any other answer."""
+        if not 200 <= self.status < 300:
+            phrase = HTTPStatus(self.status).phrase if self.status in set(HTTPStatus) else ""
+            raise Unavailable(f"{self.status} {phrase}".rstrip())
+        try:
+            return json.decode(self.body, type=dict[str, Any])
+        except (DecodeError, UnicodeDecodeError, RecursionError):
+            raise Unavailable("the answer is no JSON object") from None
+
+
+async def fetch(
+    target: Target, authorities: str = "", *, token: str = "", body: bytes | None = None, admit: Callable[[Target], None] = refuse_exposed
+) -> Page:
+    """The answer to a GET, or with ``body`` to a POST of JSON, after redirects. Raises ``Unavailable``.
+
+    ``authorities`` is PEM text of those that may sign the certificate; empty: those of the system. ``admit`` is called before each request,
+    and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``.
+    """
+    try:
+        async with asyncio.timeout(TIMEOUT_S):
+            for _ in range(MAX_REDIRECTS + 1):
+                admit(target)
+                context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
+                page = await _exchange(target, context, _request(target, token, body))
+                if not page.location or page.status not in (_REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
+                    return page
+                target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
+                if (token or body) and target.origin != page.target.origin:
+                    raise Unavailable(f"{page.target.shown} redirects to {target.origin}, but credentials go only to the configured host")
+    except TimeoutError:
+        raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s") from None
+    except BadRequest as error:
+        raise Unavailable(str(error)) from None
+    except (OSError, EOFError, ValueError, httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+        raise Unavailable(f"{target.shown} cannot be read: {error or type(error).__name__}") from None
+    raise Unavailable(f"{target.shown} was not reached within {MAX_REDIRECTS} redirects")
+
+
+@lru_cache(maxsize=32)
+def _context(authorities: str) -> ssl.SSLContext:
+    """Takes up to 20 ms, so it runs in a thread."""
+    return client_context(authorities=authorities)
+
+
+def _request(target: Target, token: str, body: bytes | None) -> bytes:
+    lines = [f"{'GET' if body is None else 'POST'} {target.path} HTTP/1.1", f"Host: {target.authority}"]
+    lines += [f"Accept: {ACCEPT}", "Accept-Encoding: identity", "User-Agent: rostra"]
+    if token:
+        lines.append(f"Authorization: Bearer {token}")
+    if body is not None:
+        lines += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
+    return "\r\n".join([*lines, "Connection: close", "", ""]).encode() + (body or b"")
+
+
+async def _exchange(target: Target, context: ssl.SSLContext | None, request: bytes) -> Page:
+    reader, writer = await asyncio.open_connection(target.host, target.port, ssl=context)
+    try:
+        writer.write(request)
+        answer = _Answer()
+        total = 0
+        while not answer.is_done:
+            data = await reader.read(_CHUNK)
+            total += len(data)
+            if total > MAX_BYTES:
+                raise OSError(f"the answer is longer than {MAX_BYTES} bytes")
+            if not data and (answer.has_length or not answer.is_headed):
+                raise EOFError("the connection was closed too early")
+            if not data:
+                break  # an answer without a length ends with the connection
+            answer.parser.feed_data(data)
+        return Page(target, answer.parser.get_status_code(), b"".join(answer.parts), answer.location)
+    finally:
+        writer.transport.abort()
+
+
+class _Answer:
+    """Receives the callbacks of httptools."""
+
+    def __init__(self) -> None:
+        self.parser = httptools.HttpResponseParser(self)
+        self.parts: list[bytes] = []
+        self.location = ""
+        self.has_length = False
+        self.is_headed = False
+        self.is_done = False
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self.has_length = self.has_length or name.lower() in (b"content-length", b"transfer-encoding")
+        if name.lower() == b"location":
+            self.location = value.decode("latin-1").strip()
+
+    def on_headers_complete(self) -> None:
+        self.is_headed = self.parser.get_status_code() >= 200  # an interim answer, like 103, comes before the final one
+
+    def on_body(self, body: bytes) -> None:
+        self.parts.append(body)
+
+    def on_message_complete(self) -> None:
+        self.is_done = self.is_headed

@@ -1,0 +1,104 @@
+"""The keys that the provider of a ``jwt`` method publishes: fetched, kept, and fetched again at a limited rate."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from rostra.catalog.acl.logins.addresses import Target, check_next, check_url
+from rostra.catalog.acl.logins.fetch import fetch
+from rostra.catalog.acl.logins.keys import Key, read_key_set
+from rostra.catalog.acl.logins.settings import MAX_KEYS, JwtSettings
+from rostra.errors import BadRequest, PermissionDenied, Unavailable
+
+log = logging.getLogger("rostra.catalog")
+
+FRESH_S: Final = 300.0
+"""Fetched keys are fetched again after this time, so that withdrawn ones lose their effect."""
+KEPT_S: Final = 3600.0
+"""How long fetched keys are used if they cannot be fetched again."""
+PAUSE_S: Final = 10.0
+"""Shortest time between two fetches for tokens that no known key has signed. Anybody can send such tokens."""
+EXPOSED: Final = "keys of an auth method are fetched without encryption: anyone who can change this traffic can log in"
+
+
+class FetchedKeys:
+    """``clock`` returns seconds. ``requires_https``: plain HTTP to other machines is refused, instead of logged."""
+
+    def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool) -> None:
+        self._settings = settings
+        self._clock = clock
+        self._requires_https = requires_https
+        self._keys: Sequence[Key] = ()
+        self._fetched_at = self._tried_at = float("-inf")
+        self._problem = ""
+        self._renewal: asyncio.Task[None] | None = None
+        self._exposed = ""
+        """The first origin that was asked without encryption."""
+
+    async def known(self, key_id: str) -> Sequence[Key]:
+        """The keys that can have signed a token. While one login fetches them again, the others use those that are known."""
+        if self._age_s() <= (FRESH_S if self._renewal is None else KEPT_S):
+            return self._with_id(key_id)
+        return await self.renewed(key_id)
+
+    async def renewed(self, key_id: str) -> Sequence[Key]:
+        """The same after another fetch, unless there has just been one. Raises ``Unavailable`` if no keys are recent enough."""
+        if self._renewal is None and abs(self._clock() - self._tried_at) > PAUSE_S:  # the clock can be set back
+            # A task of its own, which ends by the time limit of its requests. Otherwise a client could prevent each fetch by hanging up.
+            self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
+        if self._renewal is not None:
+            await asyncio.shield(self._renewal)
+        if self._age_s() > KEPT_S:
+            raise Unavailable(f"the keys of the auth method cannot be fetched: {self._problem}")
+        return self._with_id(key_id)
+
+    async def fetch(self) -> Sequence[str]:
+        """Fetches the keys now. Returns warnings. Raises ``Unavailable``."""
+        settings = self._settings
+        target = await self._discover(settings.discovery_url) if settings.discovery_url else check_url(settings.keys_url)
+        document = (await fetch(target, settings.authorities, admit=self._admit)).json()
+        self._keys = await asyncio.to_thread(read_key_set, document)
+        self._fetched_at = self._tried_at = self._clock()
+        return [f"{EXPOSED} ({self._exposed})"] if self._exposed else []
+
+    async def _renew(self) -> None:
+        try:
+            await self.fetch()
+        except Unavailable as error:
+            self._problem = str(error)
+            log.warning("cannot fetch the keys of an auth method", extra={"error": self._problem})
+        finally:
+            self._tried_at, self._renewal = self._clock(), None
+
+    async def _discover(self, issuer: str) -> Target:
+        """Where the keys are (OpenID Connect Discovery 1.0, section 4)."""
+        try:
+            target = check_url(f"{issuer.rstrip('/')}/.well-known/openid-configuration")
+            page = await fetch(target, self._settings.authorities, admit=self._admit)
+            document = page.json()
+            if (named := document.get("issuer")) != issuer:
+                raise Unavailable(f'issuer did not match the issuer returned by provider, expected "{issuer}" got "{str(named)[:200]}"')
+            return check_next(page.target, str(document.get("jwks_uri")))
+        except BadRequest as error:
+            raise Unavailable(f"the provider names no usable URL of its keys (jwks_uri): {error}") from None
+
+    def _admit(self, target: Target) -> None:
+        if not target.is_exposed:
+            return
+        if self._requires_https:
+            raise BadRequest(f"{target.shown} is not encrypted, and acl.require_https_for_jwks is set")
+        if not self._exposed:
+            self._exposed = target.origin
+            log.warning(EXPOSED, extra={"url": target.shown})
+
+    def _with_id(self, key_id: str) -> Sequence[Key]:
+        keys = [key for key in self._keys if not key_id or key.id in ("", key_id)]
+        if len(keys) > MAX_KEYS:
+            raise PermissionDenied(f"more than {MAX_KEYS} keys of the provider fit the token: it needs a key ID (kid) that names one")
+        return keys
+
+    def _age_s(self) -> float:
+        return self._clock() - self._fetched_at

@@ -1,0 +1,157 @@
+"""Reads the configuration of an auth method. The texts are those of Consul 1.8.7. Pure.
+
+Durations may be text like "10s". Consul takes only nanoseconds, so that a plain ``10`` means nearly nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, TypeVar
+
+from msgspec import Struct
+
+from rostra.catalog.acl.logins.addresses import check_url, refuse_exposed
+from rostra.common.durations import parse_duration
+from rostra.errors import BadRequest
+
+ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512")
+"""What ``JWTSupportedAlgs`` may have. Without it, EdDSA is accepted too. Consul 1.8.7 ignores it for given keys; here it always counts."""
+EDDSA: Final = "EdDSA"
+MAX_KEYS: Final = 256
+"""Most public keys that one login tries: the given ones, or those of a fetched set that fit the key ID of the token."""
+
+V = TypeVar("V")
+
+
+class JwtSettings(Struct, frozen=True, kw_only=True):
+    """Settings of the type ``jwt``. Exactly one of ``public_keys``, ``keys_url`` and ``discovery_url`` is set."""
+
+    public_keys: Sequence[str] = ()
+    keys_url: str = ""
+    discovery_url: str = ""
+    authorities: str = ""
+    """PEM text of the authorities for the URL. Empty: those of the system."""
+    algorithms: Sequence[str] = (*ALGORITHMS, EDDSA)
+    issuer: str = ""
+    audiences: Sequence[str] = ()
+    claims: Mapping[str, str] = {}
+    """Claim to the name that rules know it by."""
+    list_claims: Mapping[str, str] = {}
+    expiration_leeway_s: float = 150.0
+    not_before_leeway_s: float = 150.0
+    clock_skew_s: float = 60.0
+
+
+class KubernetesSettings(Struct, frozen=True, kw_only=True):
+    """Settings of the type ``kubernetes``. ``token`` is that of the service account with which rostra asks the API server."""
+
+    host: str
+    authorities: str
+    token: str
+
+
+def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
+    """The settings in the configuration of a ``jwt`` method. Its keys and their presence were checked by ``access_rules``."""
+    for authority, url in (("JWKSCACert", "JWKSURL"), ("OIDCDiscoveryCACert", "OIDCDiscoveryURL")):
+        if config.get(authority) and not config.get(url):
+            raise _refuse(authority, f"'{authority}' should not be set unless '{url}' is set")
+    keys = _texts(config, "JWTValidationPubKeys")
+    if len(keys) > MAX_KEYS:
+        raise _refuse("JWTValidationPubKeys", f"JWTValidationPubKeys has more than {MAX_KEYS} keys")
+    algorithms = _texts(config, "JWTSupportedAlgs")
+    for algorithm in algorithms:
+        if algorithm not in ALGORITHMS:
+            raise _refuse("JWTSupportedAlgs", f"Invalid supported algorithm: {algorithm}")
+    return JwtSettings(
+        public_keys=keys,
+        keys_url=_url(config, "JWKSURL"),
+        discovery_url=_url(config, "OIDCDiscoveryURL"),
+        authorities=_text(config, "JWKSCACert") or _text(config, "OIDCDiscoveryCACert"),
+        algorithms=algorithms or (*ALGORITHMS, EDDSA),
+        issuer=_text(config, "BoundIssuer"),
+        audiences=_texts(config, "BoundAudiences"),
+        claims=_mappings(config, "ClaimMappings"),
+        list_claims=_mappings(config, "ListClaimMappings"),
+        expiration_leeway_s=_leeway(config, "ExpirationLeeway", 150.0),
+        not_before_leeway_s=_leeway(config, "NotBeforeLeeway", 150.0),
+        clock_skew_s=_leeway(config, "ClockSkewLeeway", 60.0),
+    )
+
+
+def read_kubernetes_settings(config: Mapping[str, Any]) -> KubernetesSettings:
+    """The settings in the configuration of a ``kubernetes`` method. A host without a scheme is asked by HTTPS."""
+    host = _text(config, "Host")
+    host = (host if "://" in host else f"https://{host}").rstrip("/")
+    _check(host, "Host", has_secrets=True)
+    token = "".join(_text(config, "ServiceAccountJWT").split())
+    return KubernetesSettings(host=host, authorities=_text(config, "CACert"), token=token)
+
+
+def _refuse(name: str, problem: str) -> BadRequest:
+    return BadRequest(f"Invalid Auth Method: {problem}", field=f"Config.{name}")
+
+
+def _mistyped(name: str, expected: str, value: object) -> BadRequest:
+    problem = f"error decoding config: 1 error(s) decoding:\n\n* '{name}' expected {expected}, got '{_KINDS.get(type(value), 'null')}'"
+    return _refuse(name, problem)
+
+
+_KINDS: Final = {str: "string", int: "float64", float: "float64", bool: "bool", list: "slice", dict: "map"}
+"""The types of JSON as Consul names them."""
+
+
+def _text(config: Mapping[str, Any], name: str) -> str:
+    value = config.get(name) or ""
+    if not isinstance(value, str):
+        raise _mistyped(name, "type 'string'", value)
+    return value
+
+
+def _texts(config: Mapping[str, Any], name: str) -> Sequence[str]:
+    """A list of texts. A single text counts as a list of one."""
+    value = config.get(name) or []
+    values = [value] if isinstance(value, str) else value
+    if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
+        raise _mistyped(name, "a list of texts", value)
+    return tuple(values)
+
+
+def _mappings(config: Mapping[str, Any], name: str) -> Mapping[str, str]:
+    value = config.get(name) or {}
+    if not isinstance(value, dict) or not all(isinstance(each, str) for each in value.values()):
+        raise _mistyped(name, "a map", value)
+    seen: set[str] = set()
+    for target in value.values():
+        if target in seen:
+            raise _refuse(name, f'{name} contains multiple mappings for key "{target}"')
+        seen.add(target)
+    return value
+
+
+def _leeway(config: Mapping[str, Any], name: str, default_s: float) -> float:
+    """Seconds of a duration, or of a number of nanoseconds. 0 means the default, a negative one none."""
+    value = config.get(name) or 0
+    if isinstance(value, str):
+        try:
+            value = parse_duration(value) * 1e9
+        except ValueError:
+            raise _refuse(name, f'{name} is no duration like "10s": {value}') from None
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise _mistyped(name, "a duration", value)
+    return max(0.0, value / 1e9) if value else default_s
+
+
+def _url(config: Mapping[str, Any], name: str) -> str:
+    url = _text(config, name)
+    if url:
+        _check(url, name)
+    return url
+
+
+def _check(url: str, name: str, *, has_secrets: bool = False) -> None:
+    try:
+        target = check_url(url)
+        if has_secrets:
+            refuse_exposed(target)
+    except BadRequest as error:
+        raise _refuse(name, f"error checking {name}: {error}") from None

@@ -1,0 +1,180 @@
+"""Verifies JSON Web Tokens (RFC 7519), and takes from their claims what binding rules ask about. Pure.
+
+How long a token is valid follows Consul 1.8.7, also where claims are missing. Every refusal is a ``PermissionDenied``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Final
+
+import jwt
+from msgspec import DecodeError, json
+
+from rostra.catalog.acl.logins.keys import Key
+from rostra.catalog.acl.logins.settings import JwtSettings
+from rostra.common.filters.logins import Identity, MappedClaims
+from rostra.common.filters.selectors import UnknownValue
+from rostra.errors import PermissionDenied
+
+MAX_LENGTH: Final = 32_768
+"""Most characters of a token."""
+LONGEST_S: Final = 2**53
+"""Larger times are no times."""
+NO_KEY: Final = "no known key successfully validated the token signature"
+_INDEX: Final = re.compile(r"0|[1-9][0-9]{0,17}")
+_SIGNATURES: Final = jwt.PyJWS(options={"enforce_minimum_key_length": True})
+
+Claims = dict[str, Any]
+
+
+def key_id_of(token: str) -> str:
+    """The ID of the key that is said to have signed the token; empty if it names none. Raises ``PermissionDenied`` if it is no token."""
+    if not token:
+        raise PermissionDenied("missing jwt")
+    if len(token) > MAX_LENGTH:
+        raise PermissionDenied(f"error parsing token: it is longer than {MAX_LENGTH} characters")
+    try:
+        return str(jwt.get_unverified_header(token).get("kid") or "")
+    except (jwt.PyJWTError, ValueError, RecursionError) as error:
+        raise PermissionDenied(f"error parsing token: {error}") from None
+
+
+def read_claims(token: str, keys: Sequence[Key], algorithms: Sequence[str]) -> Claims:
+    """The claims, if one of the keys has signed them."""
+    for key in keys:
+        fitting = [algorithm for algorithm in key.algorithms if algorithm in algorithms]
+        try:
+            payload = _SIGNATURES.decode_complete(token, key.key, fitting)["payload"] if fitting else None
+        except (jwt.PyJWTError, ValueError, TypeError, RecursionError):
+            continue
+        if payload is not None:
+            return _decode(payload)
+    raise PermissionDenied(NO_KEY)
+
+
+def check_claims(claims: Claims, settings: JwtSettings, now_s: float, *, needs_expiration: bool = False) -> None:
+    """Checks the time, the issuer and the audience."""
+    _check_times(claims, settings, now_s, needs_expiration)
+    if settings.issuer and claims.get("iss") != settings.issuer:
+        raise _refuse("invalid issuer claim (iss)")
+    audiences = _audiences(claims)
+    if not settings.audiences and audiences:
+        raise _refuse("audience claim found in JWT but no audiences are bound")
+    if settings.audiences and not any(bound in audiences for bound in settings.audiences):
+        raise _refuse("aud claim does not match any bound audience")
+
+
+def names_in(claims: Claims, settings: JwtSettings) -> Identity:
+    """The identity, as ``rostra.common.filters.logins`` describes it."""
+    return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
+
+
+def _decode(payload: bytes) -> Claims:
+    try:
+        return json.decode(payload, type=dict[str, Any])
+    except (DecodeError, UnicodeDecodeError, RecursionError):
+        raise PermissionDenied("error parsing token: the claims are no JSON object") from None
+
+
+def _refuse(problem: str) -> PermissionDenied:
+    return PermissionDenied(f"error validating claims: {problem}")
+
+
+def _check_times(claims: Claims, settings: JwtSettings, now_s: float, needs_expiration: bool) -> None:
+    """A missing expiration or beginning is estimated from the other times, with a leeway."""
+    expires, begins, issued = (_time(claims, name) for name in ("exp", "nbf", "iat"))
+    if not (expires or begins or issued):
+        raise PermissionDenied("no issue time, notbefore, or expiration time encoded in token")
+    if needs_expiration and not expires:
+        raise _refuse("the token has no expiration time (exp)")
+    ends = expires or (begins or issued) + settings.expiration_leeway_s
+    starts = begins or issued or expires - settings.not_before_leeway_s
+    skew_s = settings.clock_skew_s
+    if now_s + skew_s < starts:
+        raise _refuse("validation failed, token not valid yet (nbf)")
+    if now_s - skew_s > ends:
+        raise _refuse("validation failed, token is expired (exp)")
+    if now_s + skew_s < issued:
+        raise _refuse("validation failed, token issued in the future (iat)")
+
+
+def _time(claims: Claims, name: str) -> float:
+    value = claims.get(name)
+    if value is None:
+        return 0.0
+    if isinstance(value, bool) or not isinstance(value, int | float) or not abs(value) < LONGEST_S:
+        raise _refuse(f"{name} is no time")
+    return float(value)
+
+
+def _audiences(claims: Claims) -> Sequence[str]:
+    value = claims.get("aud")
+    if value is None or value == "":
+        return ()
+    values = value if isinstance(value, list) else [value]
+    if not all(isinstance(each, str) for each in values):
+        raise _refuse("aud is neither a text nor a list of texts")
+    return values
+
+
+def _mapped(claims: Claims, names: Mapping[str, str], convert: Callable[[Any, str], object]) -> MappedClaims:
+    known, unknown = {}, {}
+    for path, name in names.items():
+        try:
+            if (found := _find(claims, path)) is not None:
+                known[name] = convert(found, path)
+        except UnknownValue as error:
+            unknown[name] = f'claim "{path}" cannot be read: {error}'
+    return MappedClaims(known, unknown)
+
+
+def _find(claims: Claims, path: str) -> Any:
+    """A claim by name, or by a pointer like ``/a/0/b`` (RFC 6901). None if it is absent or null.
+
+    Raises ``UnknownValue`` if the claims have another shape than the pointer expects. In Consul, such a claim is absent. Then the selector
+    ``value.first != guest`` for ``/groups/0`` admits a token with ``"groups": "guest"``.
+    """
+    parts = [part.replace("~1", "/").replace("~0", "~") for part in path[1:].split("/")] if path.startswith("/") else [path]
+    elsewhere = claims.get("_claim_names")  # OpenID Connect Core 1.0, section 5.6.2; Entra ID uses it for long lists of groups
+    if claims.get(parts[0]) is None and isinstance(elsewhere, dict) and parts[0] in elsewhere:
+        raise UnknownValue("the token only names another source for it")
+    found: Any = claims
+    for part in parts:
+        match found:
+            case None:
+                break
+            case dict():
+                found = found.get(part)
+            case list() if _INDEX.fullmatch(part):
+                found = found[int(part)] if int(part) < len(found) else None
+            case list():
+                raise UnknownValue(f'"{part}" is no index of a list')
+            case _:
+                raise UnknownValue(f'"{part}" is looked for in a single value')
+    return found
+
+
+def _text(value: Any, claim: str) -> str:
+    """Numbers lose their fraction, as in Consul."""
+    match value:
+        case str():
+            return value
+        case bool():
+            return "true" if value else "false"
+        case int() | float():
+            return str(int(value))
+        case _:
+            kind = "map" if isinstance(value, dict) else "list"
+            raise PermissionDenied(f"error converting claim '{claim}' to string from unknown type {kind}")
+
+
+def _texts(value: Any, claim: str) -> tuple[str, ...]:
+    """A single value counts as a list of one. Empty texts are left out, as in Consul."""
+    if isinstance(value, dict):
+        raise PermissionDenied(f'"{claim}" list claim could not be converted to string list')
+    values = value if isinstance(value, list) else [value]
+    if any(isinstance(each, dict | list) or each is None for each in values):
+        raise PermissionDenied(f'a value in "{claim}" list claim could not be parsed as string')
+    return tuple(_text(each, claim) for each in values if each != "")

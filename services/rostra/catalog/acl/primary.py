@@ -1,0 +1,132 @@
+"""In a secondary datacenter, forwards writes of policies, roles and global tokens to the primary one, which the secondary one copies
+(``access_replica``). Records that were made here before are changed here."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+from collections.abc import Callable
+from typing import Any, Final
+
+from rostra.catalog.acl.copies import COPIED
+from rostra.catalog.core.request_ids import claimed_id
+from rostra.catalog.serving.access_control import ReplicaSettings
+from rostra.catalog.serving.datacenters import Stub, UnaryMethod
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
+from rostra.common.model.access import AccessKind, Policy, Role, Token, change_hash, digest
+from rostra.common.model.proto_access import access_kind_from_proto, access_record_from_proto, token_from_proto
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.rpc.caller import TOKEN
+from rostra.errors import BadRequest, Conflict
+from rostra.v1 import acl_pb2
+
+ARRIVAL_S: Final = 1.0
+"""How long a forwarded write waits for its copy. So the next request to this datacenter usually finds what was written."""
+GLOBAL_METHOD: Final = "Invalid Auth Method: TokenLocality 'global' can only be used in the primary datacenter"
+
+
+class PrimaryWrites:
+    """Decides which writes belong to the primary datacenter. Without ``settings``, none does."""
+
+    def __init__(self, parts: CatalogParts, settings: ReplicaSettings | None) -> None:
+        self._datacenters = parts.datacenters
+        self._driver = parts.driver
+        self._settings = settings
+
+    async def forward(self, method: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
+        """The answer of the primary datacenter, or None if the write belongs here."""
+        settings = self._settings
+        if settings is None:
+            return None
+        if request.header.secondary:  # without this, two datacenters that call each other the primary one would forward without end
+            raise Conflict(f"{self._datacenters.own} is not the primary datacenter: its own settings name {settings.primary}")
+        if not self._belongs_there(request, settings):
+            return None
+        forwarded = as_forwarded(request)
+        forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
+        answer = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(ARRIVAL_S):
+                while not self._has_arrived(request, answer):
+                    await self._driver.publications.changed((ACCESS_TOPIC,))
+        return answer
+
+    @property
+    def _tables(self) -> AccessTables:
+        return self._driver.state.store.access
+
+    def _belongs_there(self, request: Any, settings: ReplicaSettings) -> bool:
+        match request:
+            case acl_pb2.SetAclRecordRequest(record=record, create=create):
+                match record.WhichOneof("record"):
+                    case "policy":
+                        return create or self._is_copy(AccessKind.POLICY, record.policy.id)
+                    case "role":
+                        return create or self._is_copy(AccessKind.ROLE, record.role.id)
+                    case "token" if settings.copies_tokens:
+                        return not record.token.local if create else self._is_copy(AccessKind.TOKEN, record.token.accessor_id)
+                    case "auth_method" if record.auth_method.token_locality == "global":  # noqa: S105 (a place, not a secret)
+                        raise BadRequest(GLOBAL_METHOD, field="TokenLocality")
+                    case _:
+                        return False
+            case acl_pb2.DeleteAclRecordRequest(id=record_id):
+                kind = access_kind_from_proto(request.kind)
+                return kind in COPIED and (settings.copies_tokens or kind is not AccessKind.TOKEN) and self._is_copy(kind, record_id)
+            case acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id):
+                return settings.copies_tokens and self._is_copy(AccessKind.TOKEN, accessor_id)
+            case acl_pb2.LogoutAclRequest():
+                token = self._tables.tokens.find(digest(TOKEN.get()))
+                return token is not None and bool(token.origin)
+            case _:
+                return settings.copies_tokens  # the first management token
+
+    def _is_copy(self, kind: AccessKind, record_id: str) -> bool:
+        """Whether the record is one of the primary datacenter. An unknown one may be new there."""
+        record = self._tables.by_kind[kind].get(record_id.lower())
+        return record is None or bool(record.origin)
+
+    def _has_arrived(self, request: Any, answer: Any) -> bool:
+        """Whether this datacenter has the copy of what was written."""
+        match answer:
+            case acl_pb2.SetAclRecordResponse():
+                written = access_record_from_proto(answer.record)
+            case acl_pb2.DeleteAclRecordResponse():
+                return request.id.lower() not in self._tables.by_kind[access_kind_from_proto(request.kind)]
+            case acl_pb2.LogoutAclResponse():
+                return self._tables.tokens.find(digest(TOKEN.get())) is None
+            case _:
+                written = token_from_proto(answer.token)
+        assert isinstance(written, Policy | Role | Token), "no other records are forwarded"
+        copy = self._tables.by_kind[kind_of(written)].get(access_key(written))
+        return copy is not None and change_hash(copy) == change_hash(written)
+
+
+def as_forwarded(request: Any) -> Any:
+    """A copy of the request for another datacenter. A bootstrap or login gets another request ID, the same one for each attempt: a server
+    of version 0.2 would return any token that the caller's ID has made."""
+    forwarded = type(request)()
+    forwarded.CopyFrom(request)
+    if (request_id := request.header.request_id) and isinstance(request, acl_pb2.BootstrapAclRequest | acl_pb2.LoginAclRequest):
+        credentials = (request.auth_method, request.bearer_token) if isinstance(request, acl_pb2.LoginAclRequest) else ()
+        forwarded.header.request_id = claimed_id(request_id, "forwarded", *credentials).bytes
+    return forwarded
+
+
+def in_primary(stub: Stub) -> Callable[[UnaryMethod], UnaryMethod]:
+    """Decorates a method of a servicer that has ``primary``, below ``in_any_datacenter``: forwards the writes that belong to the primary
+    datacenter. ``stub`` is the generated stub class of the service."""
+
+    def decorate(method: UnaryMethod) -> UnaryMethod:
+        name = method.__name__
+
+        @functools.wraps(method)
+        async def answer(servicer: Any, request: Any, context: Any) -> Any:
+            primary: PrimaryWrites = servicer.primary
+            elsewhere = await primary.forward(lambda channel: getattr(stub(channel), name), request, context.time_remaining())
+            return await method(servicer, request, context) if elsewhere is None else elsewhere
+
+        return answer
+
+    return decorate

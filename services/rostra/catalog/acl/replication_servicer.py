@@ -1,0 +1,131 @@
+"""AclReplicationService: what other datacenters copy from this one, and how the copies of this one are."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any, Final
+
+from grpc import aio
+
+from rostra.catalog.acl.copies import COPIED
+from rostra.catalog.acl.replica import AccessReplica
+from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.access import AccessKind, Replication, Token
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.proto_access import access_record_to_proto
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.pages import PAGE_BYTES
+from rostra.common.rpc.time_slices import in_slices
+from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
+
+HEARTBEAT_S: Final = 10.0
+PAUSE_S: Final = 0.02
+SHARE: Final = 5
+"""After a round, there is a pause of this many times its duration, because a round looks at all tokens."""
+
+Sent = dict[AccessKind, dict[str, int]]
+"""The modify index of each record that a stream has sent, by kind and key. After a restore, all records have another one."""
+
+
+class AclReplicationServicer(acl_replication_pb2_grpc.AclReplicationServiceServicer):
+    """Serves AclReplicationService. Without ``replica``, this datacenter copies nothing."""
+
+    def __init__(self, parts: CatalogParts, leader: LeaderChannel, replica: AccessReplica | None) -> None:
+        self.datacenters = parts.datacenters
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._leader = leader
+        self._replica = replica
+
+    @stream_in_any_datacenter(acl_replication_pb2_grpc.AclReplicationServiceStub)
+    async def WatchAclRecords(
+        self, request: acl_replication_pb2.WatchAclRecordsRequest, context: Any
+    ) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))  # a server that lags would undo changes
+        sent: Sent = {kind: {} for kind in COPIED if request.tokens or kind is not AccessKind.TOKEN}
+        index, clock = -1, asyncio.get_running_loop().time
+        while True:
+            began = clock()
+            caller = await self._access.caller()
+            caller.require(Resource.ACL, Level.WRITE if request.tokens else Level.READ)
+            if index != self._index:
+                index = self._index
+                async for message in self._changes(sent):
+                    yield message
+            yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
+            await asyncio.sleep(max(PAUSE_S, SHARE * (clock() - began)))
+            try:
+                async with asyncio.timeout(HEARTBEAT_S):
+                    while index == self._index:
+                        await self._driver.publications.changed((ACCESS_TOPIC,))
+            except TimeoutError:
+                pass
+
+    @in_any_datacenter(acl_replication_pb2_grpc.AclReplicationServiceStub)
+    async def GetAclReplication(
+        self, request: acl_replication_pb2.GetAclReplicationRequest, context: Any
+    ) -> acl_replication_pb2.GetAclReplicationResponse:
+        replica = self._replica
+        if replica is None:
+            return acl_replication_pb2.GetAclReplicationResponse()
+
+        async def here() -> acl_replication_pb2.GetAclReplicationResponse:
+            return _status_to_proto(replica.status)
+
+        async def there(channel: aio.Channel) -> acl_replication_pb2.GetAclReplicationResponse:
+            stub = acl_replication_pb2_grpc.AclReplicationServiceStub(channel)
+            answer: acl_replication_pb2.GetAclReplicationResponse = await answer_of(stub.GetAclReplication(request, timeout=HOLD_S))
+            return answer
+
+        return await self._leader.ask(here, there, timeout_s(request.header) or HOLD_S)
+
+    @property
+    def _index(self) -> int:
+        return self._driver.state.topics.of(ACCESS_TOPIC)
+
+    async def _changes(self, sent: Sent) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
+        """What is not as ``sent`` has it, in messages of the size of a page. Updates ``sent``."""
+        tables = self._driver.state.store.access
+        captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that they belong together
+        message, size = acl_replication_pb2.WatchAclRecordsResponse(), 0
+        for kind, records in captured:
+            before, sent[kind] = sent[kind], {}
+            async for key, record in in_slices(records):
+                if isinstance(record, Token) and record.is_local:
+                    continue
+                sent[kind][key] = record.modify_index
+                if before.get(key) != record.modify_index:
+                    message.records.append(access_record_to_proto(record))
+                    size += message.records[-1].ByteSize()
+                if size >= PAGE_BYTES:
+                    yield message
+                    message, size = acl_replication_pb2.WatchAclRecordsResponse(), 0
+            async for key in in_slices(before):
+                if key not in sent[kind]:
+                    message.removed.add(kind=acl_pb2.AclKind.ValueType(kind.value), id=key)
+                    size += len(key)
+                if size >= PAGE_BYTES:
+                    yield message
+                    message, size = acl_replication_pb2.WatchAclRecordsResponse(), 0
+        if message.records or message.removed:
+            yield message
+
+
+def _status_to_proto(status: Replication) -> acl_replication_pb2.GetAclReplicationResponse:
+    return acl_replication_pb2.GetAclReplicationResponse(
+        primary=status.primary,
+        running=status.is_running,
+        tokens=status.has_tokens,
+        index=status.index,
+        last_success_ns=status.last_success_ns,
+        last_error_ns=status.last_error_ns,
+        error=status.error,
+    )

@@ -1,0 +1,309 @@
+"""AclService: converts between proto and domain types.
+
+Bootstrap and ``ResolveAclToken`` need no right, all else acl:read or acl:write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+import uuid
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final
+
+from grpc import aio
+from msgspec.structs import replace
+
+from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
+from rostra.catalog.acl.leader import AccessLeader
+from rostra.catalog.acl.lists import Filters, list_page
+from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
+from rostra.catalog.acl.writes import AccessWriter
+from rostra.catalog.core.request_ids import claimed_id
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.serving.access_reads import ResolvedToken, find_record, resolve, shown, without_secrets
+from rostra.catalog.serving.audit import Change
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.proto import question_from_proto, verdict_to_proto
+from rostra.common.access.questions import check_number
+from rostra.common.model.access import (
+    ANONYMOUS_TOKEN,
+    AccessCommand,
+    AccessKind,
+    AccessRecord,
+    AuthMethod,
+    BeginAccess,
+    Policy,
+    RemoveAccess,
+    SetAccess,
+    Token,
+)
+from rostra.common.model.access_rules import check_access_record, check_lookup, is_uuid
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.proto import consistency_from_proto
+from rostra.common.model.proto_access import (
+    access_kind_from_proto,
+    access_record_from_proto,
+    access_record_to_proto,
+    policy_to_proto,
+    role_to_proto,
+    token_to_proto,
+)
+from rostra.common.model.topics import ACCESS_TOPIC, Topic
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
+from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
+
+log = logging.getLogger("rostra.catalog")
+
+BOOTSTRAP_DESCRIPTION: Final = "Bootstrap Token (Global Management)"
+NOT_FOUND: Final = "ACL not found"
+"""Clients of Consul match this text."""
+_TOPICS: Final[Sequence[Topic]] = (ACCESS_TOPIC,)
+
+
+class AclServicer(acl_pb2_grpc.AclServiceServicer):
+    """Serves AclService. ``clock_ns`` returns nanoseconds since 1970."""
+
+    def __init__(
+        self,
+        parts: CatalogParts,
+        settings: AccessSettings,
+        access_leader: AccessLeader,
+        leader: LeaderChannel,
+        clock_ns: Callable[[], int] = time.time_ns,
+    ) -> None:
+        self.datacenters = parts.datacenters
+        self.primary = PrimaryWrites(parts, settings.replica)
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = parts.writes
+        self._settings = settings
+        self._access_leader = access_leader
+        self._leader = leader
+        self._clock_ns = clock_ns
+        self._access = parts.access
+        self._audit = parts.audit
+        from rostra.catalog.acl.logins.service import Logins  # its libraries take 9 MB, which only servers with access control need
+
+        self._logins = Logins(
+            parts.driver, parts.identity.datacenter, lambda: clock_ns() / 1e9, requires_https=settings.require_https_for_jwks
+        )
+
+    async def resolve(self, secret: str) -> ResolvedToken:
+        """The token with that secret. Raises ``PermissionDenied`` if it is unknown or has expired. A secret that is not known here may be
+        new, so the leader is asked before it is refused."""
+        found = resolve(self._tables, secret, self._clock_ns())
+        if found is None:
+            await self._reads.wait(Consistency.DEFAULT)
+            found = resolve(self._tables, secret, self._clock_ns())
+        if found is None:
+            raise PermissionDenied(NOT_FOUND)
+        return found
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def BootstrapAcl(self, request: acl_pb2.BootstrapAclRequest, context: Any) -> acl_pb2.BootstrapAclResponse:
+        return acl_pb2.BootstrapAclResponse(token=await self._bootstrap("BootstrapAcl", request, ""))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def BootstrapAclWithSecret(
+        self, request: acl_pb2.BootstrapAclWithSecretRequest, context: Any
+    ) -> acl_pb2.BootstrapAclWithSecretResponse:
+        check_secret(request.secret_id)
+        return acl_pb2.BootstrapAclWithSecretResponse(token=await self._bootstrap("BootstrapAclWithSecret", request, request.secret_id))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ResolveAclToken(self, request: acl_pb2.ResolveAclTokenRequest, context: Any) -> acl_pb2.ResolveAclTokenResponse:
+        found = await self.resolve(request.secret_id)
+        return acl_pb2.ResolveAclTokenResponse(
+            token=token_to_proto(replace(found.token, secret_id="")),
+            policies=[policy_to_proto(policy) for policy in found.policies],
+            roles=[role_to_proto(role) for role in found.roles],
+            index=self._driver.state.topics.of(ACCESS_TOPIC),
+        )
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def SetAclRecord(self, request: acl_pb2.SetAclRecordRequest, context: Any) -> acl_pb2.SetAclRecordResponse:
+        await self._require(Level.WRITE, request.header)
+        record = access_record_from_proto(request.record)
+        warnings = await self._check(record)
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        command = self._writer(_new_id(request.header)).command(record, create=request.create, ttl_ns=request.expiration_ttl_ns)
+        written = await self._write(command, request.header)
+        return acl_pb2.SetAclRecordResponse(record=access_record_to_proto(written), warnings=warnings)
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def CloneAclToken(self, request: acl_pb2.CloneAclTokenRequest, context: Any) -> acl_pb2.CloneAclTokenResponse:
+        await self._require(Level.WRITE, request.header)
+        command = self._writer(_new_id(request.header)).clone(request.accessor_id, request.description)
+        written = await self._write(command, request.header)
+        assert isinstance(written, Token), "a clone is a token"
+        return acl_pb2.CloneAclTokenResponse(token=token_to_proto(written))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def DeleteAclRecord(self, request: acl_pb2.DeleteAclRecordRequest, context: Any) -> acl_pb2.DeleteAclRecordResponse:
+        kind, header = access_kind_from_proto(request.kind), request.header
+        caller = await self._require(Level.WRITE, header)
+        if kind is AccessKind.TOKEN:
+            if not is_uuid(request.id):
+                raise BadRequest("Accessor ID is missing or an invalid UUID", field="id")
+            if caller.accessor_id == request.id.lower() != ANONYMOUS_TOKEN:
+                raise BadRequest("Deletion of the request's authorization token is not permitted", field="id")
+        elif kind is not AccessKind.AUTH_METHOD:
+            check_lookup(request.id, kind.name.lower().replace("_", " "))
+        return acl_pb2.DeleteAclRecordResponse(index=await self._propose(RemoveAccess(kind, request.id), header))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def GetAclRecord(self, request: acl_pb2.GetAclRecordRequest, context: Any) -> acl_pb2.GetAclRecordResponse:
+        kind = access_kind_from_proto(request.kind)
+        meta, caller = await self._wait(request.options, request.header)
+        record = find_record(self._tables, kind, request.id, request.name)
+        if record is None:
+            raise NotFound(NOT_FOUND)
+        return acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ListAclRecords(self, request: acl_pb2.ListAclRecordsRequest, context: Any) -> acl_pb2.ListAclRecordsResponse:
+        kind = access_kind_from_proto(request.kind)
+        test = Filters(request.policy, request.role, request.auth_method, request.service, request.options.filter).test(kind)
+        meta, caller = await self._wait(request.options, request.header)
+        records, next_page = await list_page(
+            self._tables, kind, test, partial(_visible, caller=caller), after=request.after, paged=request.paged
+        )
+        return acl_pb2.ListAclRecordsResponse(records=records, meta=meta, next=next_page)
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub, as_forwarded)
+    async def LoginAcl(self, request: acl_pb2.LoginAclRequest, context: Any) -> acl_pb2.LoginAclResponse:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        method, links = await self._logins.verify(request.auth_method, request.bearer_token, _address_of(context))
+        accessor_id = claimed_id(request.header.request_id or uuid.uuid4().bytes, "login", request.auth_method, request.bearer_token)
+        written = await self._write(self._writer(accessor_id).login(links, method, request.meta), request.header)
+        assert isinstance(written, Token), "a login makes a token"
+        return acl_pb2.LoginAclResponse(token=token_to_proto(written))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    @in_primary(acl_pb2_grpc.AclServiceStub)
+    async def LogoutAcl(self, request: acl_pb2.LogoutAclRequest, context: Any) -> acl_pb2.LogoutAclResponse:
+        header, found = request.header, await self.resolve(TOKEN.get())
+        if not found.token.auth_method:
+            raise PermissionDenied(NOT_FOUND if found.token.accessor_id == ANONYMOUS_TOKEN else "Permission denied")
+        command = RemoveAccess(AccessKind.TOKEN, found.token.accessor_id)
+        return acl_pb2.LogoutAclResponse(index=await self._propose(command, header))
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ExplainAcl(self, request: acl_pb2.ExplainAclRequest, context: Any) -> acl_pb2.ExplainAclResponse:
+        check_number(len(request.questions))
+        questions = [question_from_proto(question) for question in request.questions]
+        caller = await self._access.caller()
+        other = self._tables.tokens.get(request.token.lower())
+        if other is not None and other.accessor_id != caller.accessor_id:  # a secret needs no right: a call could act for it
+            caller.require(Resource.ACL, Level.READ)
+        if request.token:
+            caller = await self._access.caller(request.token if other is None else other.secret_id)
+        verdicts = [verdict_to_proto(question.ask(caller.permissions)) for question in questions]
+        return acl_pb2.ExplainAclResponse(decisions=verdicts, accessor_id=caller.accessor_id)
+
+    @property
+    def _tables(self) -> AccessTables:
+        return self._driver.state.store.access
+
+    async def _require(self, level: Level, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
+        """Returns who the request acts for. Raises ``PermissionDenied`` if it lacks the right on access control."""
+        caller = await self._reads.caller(header, consistency)
+        if level is Level.WRITE and not caller.allows(Resource.ACL, level):
+            with self._audit.record(Change("write", "access control"), header.request_id):
+                caller.require(Resource.ACL, level)
+        caller.require(Resource.ACL, level)
+        return caller
+
+    async def _wait(self, options: common_pb2.ReadOptions, header: common_pb2.RequestHeader) -> tuple[common_pb2.ReadMeta, Caller]:
+        """Waits until the state is fresh, and for a blocking query until access control has changed. The caller needs acl:read."""
+        await self._require(Level.READ, header, consistency_from_proto(options.consistency))
+        meta = await self._reads.wait_for_change(
+            options, timeout_s(header), lambda: _TOPICS, lambda: self._driver.state.topics.of(ACCESS_TOPIC)
+        )
+        return meta, await self._require(Level.READ, header, Consistency.STALE)
+
+    async def _check(self, record: AccessRecord) -> Sequence[str]:
+        """Checks what the state machine cannot: the rules of a policy, and the settings of an auth method. Returns warnings."""
+        match record:
+            case Policy():
+                return await asyncio.to_thread(self._settings.check_rules, record.rules)  # the longest take half a second
+            case AuthMethod():
+                check_access_record(record)
+                return await self._logins.check(record)
+            case _:
+                return ()
+
+    async def _bootstrap(self, method: str, request: Any, secret: str) -> acl_pb2.AclToken:
+        """Makes the first token on the leader, which has the reset file. An empty ``secret``: a random one."""
+        header = request.header
+        header.request_id = header.request_id or uuid.uuid4().bytes  # a second attempt must return the token of the first one
+        wish = Token(str(claimed_id(header.request_id, "bootstrap", secret)), secret or str(uuid.uuid4()), BOOTSTRAP_DESCRIPTION)
+
+        async def answer(*, is_repeated: bool) -> acl_pb2.AclToken:
+            with self._audit.record(BeginAccess(wish), header.request_id) as recording:
+                if not is_repeated:
+                    await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+                    await self._access_leader.bootstrap(wish, header.request_id)
+                made = made_token(self._driver.state.store, wish, self._clock_ns() - REPEAT_NS if is_repeated else 0)
+                recording.outcome = CommandOutcome(made.create_index)
+            return token_to_proto(shown(self._tables, made))
+
+        async def there(channel: aio.Channel) -> acl_pb2.AclToken:
+            call = getattr(acl_pb2_grpc.AclServiceStub(channel), method)
+            token: acl_pb2.AclToken = (await answer_of(call(request, timeout=HOLD_S))).token
+            return token
+
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+        if header.request_id in self._driver.state.results:  # a leader of version 0.2 would return any token that this ID has made
+            return await answer(is_repeated=True)
+        return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header) or HOLD_S)
+
+    def _writer(self, new_id: uuid.UUID) -> AccessWriter:
+        return AccessWriter(self._tables, self._clock_ns(), lambda: str(new_id), lambda: str(uuid.uuid4()))
+
+    async def _propose(self, command: AccessCommand, header: common_pb2.RequestHeader) -> int:
+        with self._audit.record(command, header.request_id) as recording:
+            index = await self._writes.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
+            recording.outcome = CommandOutcome(index)
+        return index
+
+    async def _write(self, command: SetAccess, header: common_pb2.RequestHeader) -> AccessRecord:
+        """Proposes the command. Returns the record as it is stored."""
+        await self._propose(command, header)
+        record = self._tables.find(kind_of(command.record), access_key(command.record))
+        if record is None:
+            raise Conflict("the record was removed again")
+        return shown(self._tables, record)
+
+
+def _visible(record: AccessRecord, caller: Caller) -> AccessRecord:
+    """The record as the caller may see it."""
+    return record if caller.allows(Resource.ACL, Level.WRITE) else without_secrets(record)
+
+
+def _new_id(header: common_pb2.RequestHeader) -> uuid.UUID:
+    """The ID of a new record. A repeated request gets the same one. Only for callers with acl:write, who may read every record."""
+    return uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4()
+
+
+def _address_of(context: Any) -> str:
+    """The IP address that a call came from. Empty for one within the process: the gateway limits its clients itself."""
+    return "" if getattr(context, "is_in_process", False) else str(context.peer()).rpartition(":")[0]

@@ -1,0 +1,252 @@
+"""Makes a command from a record that a client sends: finds links by name, chooses IDs and secrets, and sets times. Pure.
+
+The state machine applies the command later, and checks again what may have changed meanwhile.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final, TypeVar
+
+from msgspec import json
+from msgspec.structs import replace
+
+from rostra.catalog.store.access_tables import AccessTable, AccessTables
+from rostra.common.access.identities import render
+from rostra.common.durations import format_go_duration
+from rostra.common.filters import compile_filter
+from rostra.common.filters.logins import LOGIN, LOGIN_BY_TYPE
+from rostra.common.model.access import (
+    RESERVED,
+    AccessRecord,
+    AuthMethod,
+    BindingRule,
+    Link,
+    Policy,
+    Role,
+    ServiceIdentity,
+    SetAccess,
+    Token,
+    digest,
+)
+from rostra.common.model.access_rules import MAX_TTL_S, MIN_TTL_S, check_lookup, is_uuid, known_variables, variables_in
+from rostra.errors import BadRequest, NotFound, PermissionDenied
+from rostra.hidden import HIDDEN
+
+T = TypeVar("T", Role, Token)
+N = TypeVar("N", Policy, Role)
+
+_ESCAPED: Final = str.maketrans({letter: f"\\u{ord(letter):04x}" for letter in "<>&"})
+"""Letters that Go escapes in JSON."""
+MAX_META: Final = 4096
+"""Most characters of the free text in a login."""
+
+
+class AccessWriter:
+    """``new_id`` returns a UUID for a new record, the same one for a repeated request. ``new_secret`` returns a random UUID."""
+
+    def __init__(self, tables: AccessTables, time_ns: int, new_id: Callable[[], str], new_secret: Callable[[], str]) -> None:
+        self._tables = tables
+        self._time_ns = time_ns
+        self._new_id = new_id
+        self._new_secret = new_secret
+
+    def command(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> SetAccess:
+        """The command that stores the record. ``ttl_ns`` is the time until a new token expires."""
+        match record:
+            case Policy():
+                return SetAccess(replace(record, id=self._record_id(record.id, "Policy", create), origin=""), create)
+            case Role():
+                return SetAccess(self._linked(replace(record, id=self._record_id(record.id, "Role", create))), create)
+            case Token():
+                return SetAccess(self._linked(self._new_token(record, ttl_ns) if create else self._changed_token(record, ttl_ns)), create)
+            case AuthMethod():
+                return SetAccess(record, create)
+            case BindingRule():
+                rule = replace(record, id=self._record_id(record.id, "Binding Rule", create))
+                if rule.selector:
+                    check_selector(rule.selector)
+                return SetAccess(self._with_auth_method(rule, create), create)
+
+    def clone(self, accessor_id: str, description: str) -> SetAccess:
+        """The command that creates a token with the links and the expiration time of another one."""
+        check_accessor(accessor_id)
+        token = self._tables.tokens.get(accessor_id.lower())
+        if token is None:
+            raise PermissionDenied("ACL not found")
+        if token.auth_method:
+            raise BadRequest("Cannot clone a token created from an auth method", field="AuthMethod")
+        policies = tuple(link for link in token.policies if link.id in self._tables.policies)
+        roles = tuple(link for link in token.roles if link.id in self._tables.roles)
+        new = replace(
+            token,
+            accessor_id=self._new_id(),
+            secret_id=self._new_secret(),
+            description=description or token.description,
+            origin="",
+            policies=policies,
+            roles=roles,
+            create_time_ns=self._time_ns,
+        )
+        return SetAccess(new, create=True)
+
+    def login(self, links: Token, method: AuthMethod, meta: Mapping[str, str]) -> SetAccess:
+        """The command that creates a token with these links for a login through the auth method. ``meta`` is free text of the client."""
+        ttl_ns = method.max_token_ttl_ns
+        new = replace(
+            self._linked(links),
+            accessor_id=self._new_id(),
+            secret_id=self._new_secret(),
+            description=_describe(meta),
+            is_local=method.token_locality != "global",  # noqa: S105 (a place, not a secret)
+            auth_method=method.name,
+            create_time_ns=self._time_ns,
+            expiration_time_ns=self._time_ns + ttl_ns if ttl_ns else 0,
+        )
+        return SetAccess(new, create=True)
+
+    def _record_id(self, record_id: str, kind: str, create: bool) -> str:
+        if create and record_id:
+            raise BadRequest(f"Cannot specify the ID when creating a new {kind.lower()}", field="ID")
+        if not create and not is_uuid(record_id):
+            raise BadRequest(f"{kind} ID invalid UUID", field="ID")
+        return record_id.lower() or self._new_id()
+
+    def _new_token(self, token: Token, ttl_ns: int) -> Token:
+        if token.accessor_id:
+            check_accessor(token.accessor_id)
+        if token.secret_id and not is_uuid(token.secret_id):
+            raise BadRequest("Invalid Token: SecretID is not a valid UUID", field="SecretID")
+        if token.accessor_id.startswith(RESERVED) or token.secret_id.startswith(RESERVED):
+            raise BadRequest(f'Invalid Token: UUIDs with the prefix "{RESERVED}" are reserved', field="AccessorID")
+        if token.auth_method:
+            raise BadRequest("AuthMethod field is disallowed outside of Login", field="AuthMethod")
+        return replace(
+            token,
+            accessor_id=token.accessor_id.lower() or self._new_id(),
+            secret_id=token.secret_id or self._new_secret(),
+            create_time_ns=self._time_ns,
+            expiration_time_ns=self._expiration_ns(token.expiration_time_ns, ttl_ns),
+        )
+
+    def _changed_token(self, token: Token, ttl_ns: int) -> Token:
+        check_accessor(token.accessor_id)
+        if self._tables.tokens.find(digest(token.accessor_id)) is not None:
+            raise NotFound(f'Cannot find token "{HIDDEN}": this is the SecretID of a token, not its AccessorID')
+        if ttl_ns:
+            raise BadRequest(f"Cannot change expiration time of {token.accessor_id}", field="ExpirationTTL")
+        return replace(token, accessor_id=token.accessor_id.lower())
+
+    def _expiration_ns(self, expiration_ns: int, ttl_ns: int) -> int:
+        """When a new token expires; 0: never."""
+        if ttl_ns < 0:
+            raise BadRequest(f"Token Expiration TTL '{format_go_duration(ttl_ns / 1e9)}' should be > 0", field="ExpirationTTL")
+        if ttl_ns and expiration_ns:
+            raise BadRequest("Token Expiration TTL and Expiration Time cannot both be set", field="ExpirationTTL")
+        if not ttl_ns and not expiration_ns:
+            return 0
+        left_s = (ttl_ns or expiration_ns - self._time_ns) / 1e9
+        if left_s < 0:
+            raise BadRequest("ExpirationTime cannot be before CreateTime", field="ExpirationTime")
+        for is_wrong, word, limit_s in ((left_s < MIN_TTL_S, "less", MIN_TTL_S), (left_s > MAX_TTL_S, "more", MAX_TTL_S)):
+            if is_wrong:
+                limits = f"{format_go_duration(limit_s)} in the future (was {format_go_duration(left_s)})"
+                raise BadRequest(f"ExpirationTime cannot be {word} than {limits}", field="ExpirationTime")
+        return expiration_ns or self._time_ns + ttl_ns
+
+    def _linked(self, record: T) -> T:
+        """The record with the IDs of its links, and without repetitions."""
+        for templated in record.templated_policies:
+            render(templated.template, templated.name)  # refuses unknown templates, and missing names
+        linked = replace(
+            record,
+            policies=self._ids(record.policies, self._tables.policies, "policy"),
+            service_identities=merged(record.service_identities),
+            node_identities=tuple(dict.fromkeys(record.node_identities)),
+            templated_policies=tuple(dict.fromkeys(record.templated_policies)),
+            origin="",
+        )
+        return replace(linked, roles=self._ids(linked.roles, self._tables.roles, "role")) if isinstance(linked, Token) else linked
+
+    def _ids(self, links: Iterable[Link], table: AccessTable[N], kind: str) -> tuple[Link, ...]:
+        found: dict[Link, None] = {}
+        for link in links:
+            if link.id:
+                check_link(link.id, kind)
+                record = table.get(link.id.lower())
+            else:
+                record = table.find(link.name.lower())
+            if record is None:
+                named = f'ID "{link.id}"' if link.id else f'name "{link.name}"'
+                raise BadRequest(f"No such ACL {kind} with {named}", field="Policies" if kind == "policy" else "Roles")
+            found[Link(record.id)] = None
+        return tuple(found)
+
+    def _with_auth_method(self, rule: BindingRule, create: bool) -> BindingRule:
+        """A changed rule may leave its auth method out. The variables in the name must be those of the auth method."""
+        old = None if create else self._tables.binding_rules.get(rule.id)
+        if old is not None and not rule.auth_method:
+            rule = replace(rule, auth_method=old.auth_method)
+        if rule.bind_type == "templated-policy":
+            render(rule.bind_name, rule.template_variable)
+        method = self._tables.auth_methods.get(rule.auth_method.lower())
+        if method is None:
+            return rule  # the state machine refuses it
+        if rule.selector:
+            check_selector(rule.selector, method.type)
+        known = known_variables(method)
+        for field, text in (("BindName", rule.bind_name), ("BindVars", rule.template_variable)):
+            for name in variables_in(text):
+                if name not in known:
+                    place = f"1:{text.index(name) + 1}"
+                    raise BadRequest(f"Invalid Binding Rule: invalid {field}: {place}: unknown variable accessed: {name}", field=field)
+        return rule
+
+
+def check_accessor(accessor_id: str) -> None:
+    """Checks the accessor ID of a token that is written."""
+    try:
+        check_lookup(accessor_id, "token")
+    except BadRequest as error:
+        raise BadRequest(f"Failed acl token lookup by accessor: {error}", field="AccessorID") from None
+
+
+def check_link(record_id: str, kind: str) -> None:
+    """Checks the ID in a link."""
+    try:
+        check_lookup(record_id, kind)
+    except BadRequest as error:
+        raise BadRequest(f'Error looking up {kind} for id "{record_id}": {error}', field="Policies") from None
+
+
+def check_selector(selector: str, method_type: str = "") -> None:
+    """Checks the selector of a binding rule."""
+    try:
+        compile_filter(selector, LOGIN_BY_TYPE.get(method_type, LOGIN))
+    except BadRequest as error:
+        reason = str(error).removeprefix("Failed to create boolean expression evaluator: ")
+        raise BadRequest(f"invalid Binding Rule: Selector is invalid: {reason}", field="Selector") from None
+
+
+def merged(identities: Iterable[ServiceIdentity]) -> tuple[ServiceIdentity, ...]:
+    """One identity for each service, sorted by name, with the datacenters of all. One without datacenters is valid in all of them."""
+    found: dict[str, list[ServiceIdentity]] = {}
+    for identity in identities:
+        found.setdefault(identity.service, []).append(identity)
+    return tuple(ServiceIdentity(name, _joined(found[name])) for name in sorted(found))
+
+
+def _joined(same: Sequence[ServiceIdentity]) -> tuple[str, ...]:
+    if not all(identity.datacenters for identity in same):
+        return ()
+    return tuple(sorted({datacenter for identity in same for datacenter in identity.datacenters}))
+
+
+def _describe(meta: Mapping[str, str]) -> str:
+    """The description of a token that a login makes, with the client's free text."""
+    if not meta:
+        return "token created via login"
+    text = json.encode(dict(sorted(meta.items()))).decode().translate(_ESCAPED)
+    if len(text) > MAX_META:
+        raise BadRequest(f"Meta is longer than {MAX_META} characters", field="Meta")
+    return f"token created via login: {text}"

@@ -1,0 +1,93 @@
+"""SnapshotService: backup and restore as streams. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from typing import Any, Final
+
+from grpc import aio
+
+from rostra.catalog.backup.restore_upload import RestoreUpload
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.audit import Change
+from rostra.catalog.serving.datacenters import stream_in_any_datacenter
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.proto import consistency_from_proto
+from rostra.errors import BadRequest
+from rostra.v1 import snapshot_pb2, snapshot_pb2_grpc
+from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
+
+CHUNK_BYTES: Final = 128 * 1024
+
+
+class SnapshotServicer(snapshot_pb2_grpc.SnapshotServiceServicer):
+    """Serves SnapshotService. If the client cancels a stream, the backup or restore ends."""
+
+    def __init__(self, parts: CatalogParts) -> None:
+        self._identity = parts.identity
+        self.datacenters = parts.datacenters
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._leadership = parts.leadership
+        self._restoring = RestoreUpload(parts.writes.write)
+        self._audit = parts.audit
+
+    @stream_in_any_datacenter(SnapshotServiceStub)
+    async def SaveSnapshot(
+        self, request: snapshot_pb2.SaveSnapshotRequest, context: Any
+    ) -> AsyncIterator[snapshot_pb2.SaveSnapshotResponse]:
+        consistency = consistency_from_proto(request.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
+        from rostra.catalog.backup.backup import Backup  # only a backup pays for it
+
+        backup = Backup(self._driver.state, self._driver.cluster_id, self._identity.datacenter)
+        contact = self._leadership.contact(backup.index)
+        yield snapshot_pb2.SaveSnapshotResponse(
+            description=snapshot_pb2.SnapshotDescription(
+                index=backup.index, known_leader=contact.known_leader, last_contact_ms=contact.last_contact_ms
+            )
+        )
+        held = bytearray()
+        for piece in backup.file():
+            held += piece
+            while len(held) >= CHUNK_BYTES:
+                yield snapshot_pb2.SaveSnapshotResponse(data=bytes(held[:CHUNK_BYTES]))
+                del held[:CHUNK_BYTES]
+            await asyncio.sleep(0)
+        if held:
+            yield snapshot_pb2.SaveSnapshotResponse(data=bytes(held))
+
+    async def RestoreSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[snapshot_pb2.RestoreSnapshotResponse]:
+        first = await anext(aiter(request_iterator), None)
+        if first is None or first.WhichOneof("content") != "header":
+            raise BadRequest("the first message of a restore is its header", field="header")
+        datacenter = first.header.datacenter
+        if self.datacenters.is_remote(datacenter):
+            answers = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator)
+            async with aclosing(answers):
+                async for answer in answers:
+                    yield answer
+            return
+        with self._audit.record(Change("restore", "backup"), first.header.request_id) as recording:
+            (await self._reads.caller(first.header)).require(Resource.ACL, Level.WRITE)
+            self._restoring.check_free()
+            yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted())
+            index = await self._restoring.restore(_data(request_iterator))
+            recording.outcome = CommandOutcome(index)
+        yield snapshot_pb2.RestoreSnapshotResponse(restored=snapshot_pb2.SnapshotRestored(index=index))
+
+
+def _restore_snapshot(channel: aio.Channel) -> Any:
+    return SnapshotServiceStub(channel).RestoreSnapshot
+
+
+async def _data(requests: Any) -> AsyncIterator[bytes]:
+    async for request in requests:
+        if request.WhichOneof("content") != "data":
+            raise BadRequest("after the header of a restore comes data", field="content")
+        yield request.data

@@ -1,0 +1,325 @@
+"""Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/servers.md).
+
+- A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter.
+- A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
+  counts as failed when its time for rejoining is over (``absences``).
+- A failed server may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
+- A node that returns with another store (a wiped disk) is another member. The old member is removed when the new one is ready to vote.
+
+``decide`` is pure.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import logging
+import time
+from collections.abc import Callable, Collection, Mapping
+from typing import Final, Protocol, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog import metrics
+from rostra.catalog.cluster.absences import Absences
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.cluster.server_health import Observation, ServerHealth
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import choose_server, is_server, server_address
+from rostra.common.role_clients.consensus import Configuration, RaftMember
+from rostra.errors import NotLeader, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+INTERVAL_S: Final = 1.0
+KEEP_VOTERS: Final = 3
+"""A failed voter is removed only if this many others remain. Two voters cannot lose another one."""
+RETURN_S: Final = 60.0
+"""How long a removed server that gossip still shows alive stays out. It is leaving, or an operator removed it on purpose."""
+
+
+MAX_TOLD: Final = 64
+"""Most log lines remembered, so that each is written once."""
+LOST_AFTER_S: Final = 3.0
+"""Raft has lost a server that it has not heard for this long."""
+
+
+class ChangeKind(enum.Enum):
+    """The kind of a membership change. The value is the text of the log line."""
+
+    ADD = "adding server to raft"
+    MOVE = "following server to its address"
+    LOOK = "looking whether the server has another store"
+    PROMOTE = "promoting server to voter"
+    REMOVE = "removing server from raft"
+
+
+class Change(Struct, frozen=True):
+    """One membership change, and its reason."""
+
+    kind: ChangeKind
+    member: RaftMember
+    reason: str
+
+
+Store: TypeAlias = tuple[str, str]
+"""A Raft member: node ID and store ID."""
+
+
+def store_of(member: RaftMember) -> Store:
+    return (member.node_id, member.store_id)
+
+
+class Situation(Struct, frozen=True):
+    """The facts for one decision.
+
+    ``servers`` has gossip's servers of this datacenter by node ID, in any status. Servers that gossip has reaped have their last status.
+    ``stable_since`` says since when each member has been alive and in contact. ``leaving`` has the nodes that removed themselves from Raft
+    while gossip still shows them alive. ``settled``: gossip has had time to hear of every member. ``overdue`` has the nodes that gossip
+    does not know, and whose time for rejoining is over."""
+
+    configuration: Configuration
+    servers: Mapping[str, Member]
+    stable_since: Mapping[Store, float]
+    leaving: Collection[str]
+    settled: bool
+    last_index: int
+    now: float
+    overdue: Collection[str] = ()
+
+
+def servers_by_id(servers: Collection[Member], configuration: Configuration) -> Mapping[str, Member]:
+    """Gossip's servers by node ID. If several servers have the same ID, the one at the address known to Raft counts. If none is at that
+    address, the ID is left out."""
+    claims: dict[str, list[Member]] = {}
+    for server in servers:
+        if node_id := server.tags.get("id"):
+            claims.setdefault(node_id, []).append(server)
+    known = {member.node_id: member.address for member in configuration.members}
+    chosen = {node_id: choose_server(found, known.get(node_id, "")) for node_id, found in claims.items()}
+    return {node_id: server for node_id, server in chosen.items() if server is not None}
+
+
+def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
+    """The next change, if one is due."""
+    members = seen.configuration.members
+    if seen.configuration.engine:
+        return None  # its members join and leave by themselves
+    if len(members) > 1 and all(member.last_contact_ms is None for member in members):
+        return None  # this server has just lost the leadership: a leader is in contact with its members
+    learners = [member for member in members if not member.voter]
+    for learner in learners:
+        if _is_ready_to_vote(learner, seen, settings):
+            former = next((each for each in members if each.voter and each.node_id == learner.node_id), None)
+            if former is None:
+                return Change(ChangeKind.PROMOTE, learner, "stable")
+            if _lost(former):
+                return Change(ChangeKind.REMOVE, former, "its node has another store")
+    change = _found_by_gossip(seen)
+    if change is not None:
+        return change
+    if not seen.settled or any(store_of(learner) in seen.stable_since for learner in learners):
+        return None  # a stable learner is promoted before any member is removed
+    return _removal(seen, settings)
+
+
+def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotConfiguration) -> bool:
+    since = seen.stable_since.get(store_of(learner))
+    behind = seen.last_index - (learner.match_index or 0)
+    return since is not None and seen.now - since >= settings.server_stabilization_time_s and behind <= settings.max_trailing_logs
+
+
+def _found_by_gossip(seen: Situation) -> Change | None:
+    """The change for a server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear."""
+    for node_id, server in sorted(seen.servers.items()):
+        if server.status is not MemberStatus.ALIVE:
+            continue
+        known = [member for member in seen.configuration.members if member.node_id == node_id]
+        address = server_address(server)
+        found = RaftMember(node_id, "", server.name, address, voter=False)
+        if not known:
+            if node_id not in seen.leaving:
+                return Change(ChangeKind.ADD, found, "found by gossip")
+        elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
+            return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
+        elif len(known) == 1 and node_id != seen.configuration.leader_id and _lost(known[0]):
+            return Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
+    return None
+
+
+def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
+    members = seen.configuration.members
+    voters = sum(member.voter for member in members)
+    for member in members:
+        server = seen.servers.get(member.node_id)
+        if member.node_id == seen.configuration.leader_id or not _lost(member):
+            continue
+        remaining = voters - member.voter
+        if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
+            return Change(ChangeKind.REMOVE, member, "it left")
+        failed = member.node_id in seen.overdue if server is None else server.status is MemberStatus.FAILED
+        if failed and settings.cleanup_dead_servers and remaining >= max(settings.min_quorum, KEEP_VOTERS):
+            return Change(ChangeKind.REMOVE, member, "it failed, and enough others remain")
+    return None
+
+
+def _lost(member: RaftMember) -> bool:
+    return member.last_contact_ms is None or member.last_contact_ms > LOST_AFTER_S * 1000
+
+
+class Consensus(Protocol):
+    """The part of ``ConsensusClient`` that autopilot needs."""
+
+    async def get_configuration(self, timeout_s: float = ...) -> Configuration: ...
+
+    async def add_learner(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
+
+    async def promote(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
+
+    async def remove(self, member: RaftMember, *, only_at_index: int = 0, timeout_s: float = ...) -> int: ...
+
+
+class Departures:
+    """Nodes that removed themselves from Raft. Gossip still shows them alive for a moment, and autopilot must not add them again because of
+    that. It may do so after gossip has shown them gone, or after ``RETURN_S``."""
+
+    def __init__(self) -> None:
+        self._members: frozenset[str] = frozenset()
+        self._left_at: dict[str, float] = {}
+
+    def look(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> Collection[str]:
+        """The IDs of the nodes that are leaving. Call it on followers too, because a new leader must know that the former leader left."""
+        members = frozenset(member.node_id for member in configuration.members)
+        for node_id in self._members - members:
+            self._left_at[node_id] = now
+        self._members = members
+        self._left_at = {
+            node_id: left_at
+            for node_id, left_at in self._left_at.items()
+            if now - left_at < RETURN_S and node_id in servers and servers[node_id].status is MemberStatus.ALIVE
+        }
+        return self._left_at.keys()
+
+
+class Autopilot:
+    """Runs on the primary catalog of every server, but changes something only while that server leads."""
+
+    def __init__(
+        self,
+        *,
+        consensus: Consensus,
+        datacenter: str,
+        members: MemberTracker,
+        leadership: LeadershipWatch,
+        settings: Callable[[], AutopilotConfiguration],
+        heartbeat_s: float,
+    ) -> None:
+        """``heartbeat_s``: a healthy server may be silent for this long if there are no writes."""
+        self._consensus = consensus
+        self._datacenter = datacenter
+        self._members = members
+        self._leadership = leadership
+        self._settings = settings
+        self._heartbeat_s = heartbeat_s
+        self._health = ServerHealth()
+        self._stable_since: dict[Store, float] = {}
+        self._departures = Departures()
+        self._absences: Absences[str] = Absences()
+        self._told: set[str] = set()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        while True:
+            try:
+                await self._look(asyncio.get_running_loop().time())
+            except RostraError as error:
+                self._tell(f"raft membership not changed: {error}")
+            await asyncio.sleep(INTERVAL_S)
+
+    async def state(self) -> AutopilotState:
+        """The configuration and the health of the servers. Raises ``NotLeader`` if this server does not lead."""
+        if not self._leadership.current.is_leader:
+            raise NotLeader
+        configuration = await self._consensus.get_configuration(timeout_s=1.0)
+        if not self._leadership.current.is_leader:
+            raise NotLeader
+        return self._report(configuration, servers_by_id(self._servers(), configuration))
+
+    def _servers(self) -> list[Member]:
+        return [member for member in self._members.ever_seen.values() if is_server(member.tags, self._datacenter)]
+
+    def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:
+        known, leadership = servers if self._members.is_current else None, self._leadership.current
+        seen = Observation(configuration, known, leadership.term, leadership.commit_index, self._heartbeat_s, time.time_ns())
+        return self._health.report(seen, self._settings())
+
+    def _overdue(self, configuration: Configuration, listed: Collection[Member], now: float) -> Collection[str]:
+        """The nodes in Raft that gossip has not known for too long. Followers count too, for the time when they lead."""
+        if not self._members.is_current:
+            return ()
+        absent = {member.node_id for member in configuration.members} - {server.tags.get("id") for server in listed}
+        return self._absences.look(absent, now, has_leader=bool(configuration.leader_id), gossip_for_s=self._members.current_for_s)
+
+    async def _look(self, now: float) -> None:
+        try:
+            configuration = await self._consensus.get_configuration(timeout_s=1.0)
+        except RostraError:
+            metrics.show_autopilot(None)
+            raise
+        listed = self._servers()
+        servers = servers_by_id(listed, configuration)
+        leaving = self._departures.look(configuration, servers, now)
+        overdue = self._overdue(configuration, listed, now)
+        leads = self._leadership.current.is_leader
+        metrics.show_autopilot(self._report(configuration, servers) if leads else None)
+        if not leads:
+            self._health.forget()
+        if not leads or not self._members.is_current:
+            self._stable_since.clear()
+            return
+        self._follow(configuration, servers, now)
+        seen = Situation(
+            configuration=configuration,
+            servers=servers,
+            stable_since=self._stable_since,
+            leaving=leaving,
+            settled=self._members.settled,
+            last_index=self._leadership.current.commit_index,
+            now=now,
+            overdue=overdue,
+        )
+        change = decide(seen, self._settings())
+        if change is None:
+            self._told.clear()
+            return
+        self._tell(f"{change.kind.value}: {change.member.node_name} ({change.reason})")
+        act = {
+            ChangeKind.ADD: self._consensus.add_learner,
+            ChangeKind.MOVE: self._consensus.add_learner,
+            ChangeKind.LOOK: self._consensus.add_learner,
+            ChangeKind.PROMOTE: self._consensus.promote,
+            ChangeKind.REMOVE: self._consensus.remove,
+        }[change.kind]
+        await act(change.member, only_at_index=configuration.index)
+
+    def _follow(self, configuration: Configuration, servers: Mapping[str, Member], now: float) -> None:
+        """Updates ``stable_since``. A member is stable while gossip shows it alive and Raft hears it."""
+        for member in configuration.members:
+            server = servers.get(member.node_id)
+            alive = server is not None and server.status is MemberStatus.ALIVE
+            if alive and not _lost(member):
+                self._stable_since.setdefault(store_of(member), now)
+            else:
+                self._stable_since.pop(store_of(member), None)
+
+    def _tell(self, what: str) -> None:
+        """Logs a line once, until there is nothing left to change. A failed change is repeated every second and fails for the same
+        reason."""
+        if what not in self._told:
+            if len(self._told) >= MAX_TOLD:
+                self._told.clear()
+            self._told.add(what)
+            log.info("%s", what)

@@ -1,0 +1,182 @@
+"""Keeps the catalog equal to the member list while this server leads (docs/architecture.md, "A member fails").
+
+A single change of a member is compared at once. Everything is compared when leadership begins, every minute, when gossip sends a whole
+list, and when a missing node is overdue. Each command is valid only in the term in which it was decided, so a former leader changes
+nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from rostra.catalog import metrics
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.cluster.missing_nodes import MissingNodes
+from rostra.catalog.cluster.reconcile import Reconciliation, reconcile, reconcile_missing, too_many_removals
+from rostra.catalog.driver.command_writer import CommandWriter
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.driver.read_rounds import ReadRounds
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member
+from rostra.errors import BadRequest, Conflict, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+RECONCILE_S: Final = 60.0
+TRY_AGAIN_S: Final = 1.0
+"""Pause after an error, before this leader starts again."""
+MAX_AT_ONCE: Final = 64
+"""Changes proposed at a time: enough to fill a batch, too few to fill the queue."""
+FIRST_LIST_S: Final = 1.0
+"""How long a new leader waits for the first member list. Without a list there is nothing to compare."""
+SLICE: Final = 64
+"""Members compared before other tasks run."""
+
+
+class _LostLeadership(Exception):
+    """This server no longer leads in the expected term."""
+
+
+class LeaderLoop:
+    """Runs on the primary catalog of every server, but changes something only while that server leads. ``refused`` has the members that the
+    catalog refused, with the reason."""
+
+    def __init__(
+        self,
+        *,
+        identity: Identity,
+        members: MemberTracker,
+        missing: MissingNodes,
+        leadership: LeadershipWatch,
+        driver: CatalogDriver,
+        reads: ReadRounds,
+        writes: CommandWriter,
+        reconcile_s: float = RECONCILE_S,
+    ) -> None:
+        self._identity = identity
+        self._members = members
+        self._missing = missing
+        self._leadership = leadership
+        self._driver = driver
+        self._reads = reads
+        self._writes = writes
+        self._reconcile_s = reconcile_s
+        self._changed = asyncio.Event()
+        self.refused: dict[str, str] = {}
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        forget = self._leadership.listen(self._changed.set)
+        try:
+            while True:
+                if self._leadership.current.is_leader:
+                    await self._lead(self._leadership.current.term)
+                else:
+                    await self._changed.wait()
+                    self._changed.clear()
+        finally:
+            forget()
+
+    async def _lead(self, term: int) -> None:
+        """Returns when this server no longer leads in that term, or when something must be tried again."""
+        try:
+            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+            await self._members.wait_for_list(FIRST_LIST_S)
+            self._check_leads(term)
+            log.info("cluster leadership acquired", extra={"term": term})
+            log.info("New leader elected: %s", self._identity.name, extra={"term": term})
+            while True:
+                await self._reconcile(term, None)
+                await self._follow_changes(term)
+        except _LostLeadership:
+            log.info("cluster leadership lost", extra={"term": term})
+        except RostraError as error:
+            log.debug("work of the leader interrupted", extra={"term": term, "reason": str(error)})
+            await asyncio.sleep(TRY_AGAIN_S)
+
+    async def _follow_changes(self, term: int) -> None:
+        """Compares each changed member at once. Returns when everything is due to be compared again."""
+        loop = asyncio.get_running_loop()
+        due = loop.time() + self._reconcile_s
+        forget = self._leadership.listen(self._members.changed.set)
+        try:
+            while loop.time() < due:
+                try:
+                    async with asyncio.timeout_at(due):
+                        await self._members.changed.wait()
+                except TimeoutError:
+                    return
+                names, whole = self._members.take_changes()
+                self._check_leads(term)
+                if whole:
+                    return
+                await self._reconcile(term, names)
+                if self.refused:  # a name or ID that another member had may be free now
+                    await self._reconcile(term, tuple(self.refused))
+        finally:
+            forget()
+
+    async def _reconcile(self, term: int, names: Iterable[str] | None) -> None:
+        """Compares the members of these names, or all when None. An outdated list is not compared: it could revive a dead node."""
+        if not self._members.is_current:
+            return
+        if names is None:
+            self._members.take_changes()
+            # First, because a missing node keeps its name and its ID from other members until it is critical.
+            await self._do(term, reconcile_missing(await self._missing.due()))
+            changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
+            stopped = too_many_removals(self._driver.state.store, changes)
+            if stopped:
+                log.error(
+                    "removing over a third of the nodes at once is refused; deregister by hand what is gone", extra={"nodes": stopped}
+                )
+                changes = [change for change in changes if not change.kind.removes]
+        else:
+            members, reaped = self._members.members, self._members.reaped
+            changed = [members[name] for name in names if name in members]
+            changes = await self._compare(changed, {name: reaped[name] for name in names if name in reaped})
+        await self._do(term, changes)
+
+    async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
+        changes: list[Reconciliation] = []
+        for first in range(0, max(1, len(members)), SLICE):
+            changes += reconcile(
+                self._driver.state.store,
+                members[first : first + SLICE],
+                reaped if first == 0 else {},
+                datacenter=self._identity.datacenter,
+                own_name=self._identity.name,
+                settled=self._members.settled,
+            )
+            await asyncio.sleep(0)
+        return changes
+
+    async def _do(self, term: int, changes: Sequence[Reconciliation]) -> None:
+        for first in range(0, len(changes), MAX_AT_ONCE):
+            self._check_leads(term)
+            proposals = [self._propose(term, change) for change in changes[first : first + MAX_AT_ONCE]]
+            for error in await asyncio.gather(*proposals, return_exceptions=True):
+                if isinstance(error, BaseException):
+                    raise error
+
+    async def _propose(self, term: int, change: Reconciliation) -> None:
+        try:
+            await self._writes.write(change.command, only_in_term=term)
+        except (Conflict, BadRequest) as error:
+            if self.refused.get(change.member) != str(error):
+                log.warning("a member is not taken into the catalog", extra={"member": change.member, "reason": str(error)})
+            self.refused[change.member] = str(error)
+        else:
+            log.info(f"member '%s' {change.kind.value}", change.member, extra={"member": change.member})
+            self.refused.pop(change.member, None)
+            metrics.RECONCILIATIONS.labels(change.kind.name.lower()).inc()
+
+    def _check_leads(self, term: int) -> None:
+        current = self._leadership.current
+        if not current.is_leader or current.term != term:
+            raise _LostLeadership

@@ -1,0 +1,151 @@
+"""Follows the LAN members in gossip. Every server does so, because a new leader must know which members were reaped before it led."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import random
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from rostra.catalog.store.store import fold
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind
+from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+MAX_REAPED: Final = 16_384
+"""Most reaped members remembered. The oldest are forgotten first."""
+ASK_EVERY_S: Final = 1.0
+ANSWER_S: Final = 2.0
+"""Gossip counts as unreachable if it takes longer to answer. Its stream alone does not show that it hangs."""
+
+
+class MemberTracker:
+    """The members of the LAN pool, by name.
+
+    ``members`` is the last list, which may be out of date unless ``is_current``. ``reaped`` has the members that were reaped while this
+    process watched, and did not return. ``settled`` is False while gossip is unreachable. ``take_changes`` returns what changed since its
+    last call. ``events`` counts what gossip has sent."""
+
+    def __init__(self, gossip: GossipClient, rng: random.Random) -> None:
+        self.settled = False
+        self.events = 0
+        self.changed = asyncio.Event()
+        self._gossip = gossip
+        self._rng = rng
+        self._members: dict[str, Member] = {}
+        self._spellings: dict[str, set[str]] = {}
+        """The names with capital letters, by folded name."""
+        self._reaped: dict[str, Member] = {}
+        self._dirty: set[str] = set()
+        self._whole = True
+        self._told = asyncio.Event()
+        self._current_since: float | None = None
+
+    async def wait_for_list(self, limit_s: float) -> None:
+        """Waits for the first member list since this process started, at most ``limit_s``."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                await self._told.wait()
+
+    @property
+    def is_current(self) -> bool:
+        """Whether gossip has sent its list, and still answers."""
+        return self._current_since is not None
+
+    @property
+    def current_for_s(self) -> float:
+        """How long ``is_current`` has been true without a break."""
+        return 0.0 if self._current_since is None else time.monotonic() - self._current_since
+
+    @property
+    def members(self) -> Mapping[str, Member]:
+        return self._members
+
+    @property
+    def reaped(self) -> Mapping[str, Member]:
+        return self._reaped
+
+    @property
+    def ever_seen(self) -> Mapping[str, Member]:
+        """Both ``members`` and ``reaped``, each in its last known state."""
+        return {**self._reaped, **self._members}
+
+    def named(self, name: str) -> list[Member]:
+        """The members of this name, compared without case as the catalog does."""
+        key = fold(name)
+        return [self._members[each] for each in (key, *self._spellings.get(key, ())) if each in self._members]
+
+    def take_changes(self) -> tuple[set[str], bool]:
+        """The names that changed since the last call, and whether the whole list may have changed."""
+        dirty, self._dirty = self._dirty, set()
+        whole, self._whole = self._whole, False
+        self.changed.clear()
+        return dirty, whole
+
+    def compare_all(self) -> None:
+        """Marks the whole list as changed, so that the leader compares everything."""
+        self._whole = True
+        self.changed.set()
+
+    async def run(self) -> None:
+        """Runs until cancelled: follows gossip, again after each break."""
+        backoff = BackOff(self._rng)
+        while True:
+            try:
+                await run_until_first_ends(follow=self._follow(backoff), ask=self._keep_asking())
+            except RostraError as error:
+                if self.is_current:
+                    log.warning("gossip is unreachable: no node is removed until it is back", extra={"reason": str(error)})
+            self.settled, self._current_since = False, None
+            await asyncio.sleep(backoff.next_delay_s())
+
+    async def _follow(self, backoff: BackOff) -> None:
+        async for event in self._gossip.watch_members():
+            backoff.reset()
+            self._take(event)
+
+    async def _keep_asking(self) -> None:
+        """Raises when gossip does not answer."""
+        while True:
+            await asyncio.sleep(ASK_EVERY_S)
+            await self._gossip.get_status(ANSWER_S)
+
+    def _take(self, event: MemberEvent) -> None:
+        match event:
+            case Members():
+                self._members = {member.name: member for member in event.members}
+                self._told.set()
+                if self._current_since is None:
+                    self._current_since = time.monotonic()
+                self.settled, self._whole = event.settled, True
+                self._spellings = {}
+                for name in self._members:
+                    self._listed(name)
+            case Settled():
+                self.settled = self._whole = True
+            case MemberChange(kind=MemberChangeKind.REAPED):
+                self._members.pop(event.member.name, None)
+                if not self.named(event.member.name):
+                    self._spellings.pop(fold(event.member.name), None)
+                self._reaped[event.member.name] = event.member
+                while len(self._reaped) > MAX_REAPED:
+                    del self._reaped[next(iter(self._reaped))]
+                self._dirty.add(event.member.name)
+            case MemberChange():
+                self._members[event.member.name] = event.member
+                self._listed(event.member.name)
+                self._dirty.add(event.member.name)
+        self.events += 1
+        self.changed.set()
+
+    def _listed(self, name: str) -> None:
+        self._reaped.pop(name, None)
+        if (key := fold(name)) != name:
+            self._spellings.setdefault(key, set()).add(name)

@@ -1,0 +1,116 @@
+"""Looks after the nodes with ``serfHealth`` that gossip does not show alive (docs/architecture.md, "A node that gossip does not know").
+
+Every server has its gossip look for them. When their time is over, it has gossip list them as failed, and the leader makes them critical.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import random
+from collections.abc import Collection, Sequence
+from typing import Final, TypeAlias
+
+from rostra.catalog.cluster.absences import Absences
+from rostra.catalog.cluster.member_tracker import ANSWER_S, MemberTracker
+from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.store.store import fold
+from rostra.common.model.catalog import Node
+from rostra.common.model.members import MAX_MISSING, Member
+from rostra.common.model.topics import NODES
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.time_slices import in_slices
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+INTERVAL_S: Final = 1.0
+TURNS_AT_REST: Final = 5
+"""The nodes are compared only every so many intervals while none is missing, and neither they nor the members change."""
+
+NameAndId: TypeAlias = tuple[str, str]
+
+
+class MissingNodes:
+    """Runs on the primary catalog of every server."""
+
+    def __init__(
+        self,
+        *,
+        datacenter: str,
+        gossip: GossipClient,
+        members: MemberTracker,
+        leadership: LeadershipWatch,
+        driver: CatalogDriver,
+        rng: random.Random,
+    ) -> None:
+        self._datacenter = datacenter
+        self._gossip = gossip
+        self._members = members
+        self._leadership = leadership
+        self._driver = driver
+        self._rng = rng
+        self._absences: Absences[NameAndId] = Absences()
+        self._missing: dict[NameAndId, Node] = {}
+        self._overdue: Collection[NameAndId] = ()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        seen = None
+        for turn in itertools.count():
+            await asyncio.sleep(INTERVAL_S)
+            present = (self._members.events, self._driver.state.topics.of(NODES), turn // TURNS_AT_REST)
+            if not self._members.is_current:
+                self._overdue = ()
+            elif self._missing or present != seen:
+                seen = present
+                try:
+                    await self._look()
+                except RostraError as error:
+                    log.debug("gossip was not told of missing nodes", extra={"reason": str(error)})
+
+    async def due(self) -> list[Node]:
+        """The nodes that must become critical: their time for rejoining is over, and they are still missing."""
+        due = []
+        async for name, node_id in in_slices(self._overdue):
+            store = self._driver.state.store
+            node = store.nodes.get(fold(name))
+            if node is not None and node.id == node_id and not is_critical(store, node) and self._needs_care(node):
+                due.append(node)
+        return due
+
+    def _needs_care(self, node: Node) -> bool:
+        """Whether the node is missing, and not yet both critical and listed by gossip."""
+        store, namesakes = self._driver.state.store, self._members.named(node.name)
+        if not is_missing(store, node, namesakes, self._datacenter):
+            return False
+        return not is_critical(store, node) or not (namesakes or node.name in self._members.reaped)
+
+    async def _look(self) -> None:
+        members = self._members
+        self._missing = {
+            (node.name, node.id): node async for node in in_slices(self._driver.state.store.nodes.values()) if self._needs_care(node)
+        }
+        now, leadership = asyncio.get_running_loop().time(), self._leadership.current
+        self._overdue = self._absences.look(self._missing, now, has_leader=bool(leadership.leader), gossip_for_s=members.current_for_s)
+        if leadership.is_leader and await self.due():
+            members.compare_all()
+        sought, failed = [], []
+        async for key, node in in_slices(self._missing.items()):
+            if members.named(node.name) or node.name in members.reaped:
+                continue
+            if key in self._overdue:
+                failed.append(node)
+            elif node.id and not is_critical(self._driver.state.store, node):
+                # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.
+                sought.append(node)
+        if sought or failed:
+            await self._gossip.report_missing(self._some(sought), self._some(failed), ANSWER_S)
+
+    def _some(self, nodes: Sequence[Node]) -> list[Member]:
+        """As many as one report takes. They are chosen at random, so that each has its turn."""
+        chosen = self._rng.sample(nodes, min(len(nodes), MAX_MISSING))
+        return [as_member(self._driver.state.store, node, self._datacenter) for node in chosen]

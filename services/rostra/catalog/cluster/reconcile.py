@@ -1,0 +1,192 @@
+"""Compares the member list with the catalog, and returns the commands that make them equal (docs/architecture.md, "A member fails").
+
+A node is removed only if its member is recorded as left or reaped, and not before gossip has settled. Absence from the member list is no
+reason to remove a node, and none to call it healthy (``missing_nodes``). This module is pure; ``leader_loop`` proposes the commands.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE, consul_service, is_rostra_agent, is_server, tagged_addresses
+
+HEALTH_NAME: Final = "Serf Health Status"
+ALIVE_OUTPUT: Final = "Agent alive and reachable"
+FAILED_OUTPUT: Final = "Agent not live or unreachable"
+
+ALWAYS_REMOVED: Final = 1
+"""This many removals at once are always allowed: in a catalog of two nodes, one is already half."""
+
+_LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+
+
+class ReconciliationKind(enum.Enum):
+    """What happened to the member. The value is the text of the log line, in Consul's words."""
+
+    ALIVE = "joined, marking health alive"
+    FAILED = "failed, marking health critical"
+    MISSING = "is not alive in gossip, marking health critical"
+    LEFT = "left, deregistering"
+    REAPED = "reaped, deregistering"
+
+    @property
+    def removes(self) -> bool:
+        return self in (ReconciliationKind.LEFT, ReconciliationKind.REAPED)
+
+
+class Reconciliation(Struct, frozen=True):
+    """A command that makes the catalog agree with one member, and the reason."""
+
+    kind: ReconciliationKind
+    member: str
+    command: Registration | Deregistration
+
+
+def reconcile(
+    store: Store,
+    members: Iterable[Member],
+    reaped: Mapping[str, Member],
+    *,
+    datacenter: str,
+    own_name: str,
+    settled: bool,
+) -> Iterator[Reconciliation]:
+    """The missing changes for ``members``, and for the members in ``reaped``.
+
+    ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member has been
+    sought for long enough, so it need not wait for gossip to settle, which may never happen on a server that stays alone.
+    """
+    for member in members:
+        if not is_rostra_agent(member.tags, datacenter):
+            continue
+        match member.status:
+            case MemberStatus.ALIVE:
+                change = _alive(store, member, datacenter)
+            case MemberStatus.FAILED if settled:
+                change = _failed(store, member)
+            case MemberStatus.LEFT if (settled or member.is_recalled) and member.name != own_name:
+                change = _gone(store, member, ReconciliationKind.LEFT)
+            case _:
+                change = None
+        if change is not None:
+            yield change
+    for member in reaped.values():
+        if (settled or member.is_recalled) and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
+            change = _gone(store, member, ReconciliationKind.REAPED)
+            if change is not None:
+                yield change
+
+
+def is_missing(store: Store, node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
+    """Whether the node has ``serfHealth``, and none of the members with its name is alive and stands for it."""
+    for member in namesakes:
+        if member.status in _LIVING and is_rostra_agent(member.tags, datacenter) and _may_be_its(node, member):
+            return False
+    return _health(store, node.name) is not None
+
+
+def reconcile_missing(nodes: Iterable[Node]) -> list[Reconciliation]:
+    """Makes missing nodes critical. The nodes and their services stay."""
+    return [_critical(node, ReconciliationKind.MISSING) for node in nodes]
+
+
+def as_member(store: Store, node: Node, datacenter: str) -> Member:
+    """What the catalog knows of the member of a missing node. It knows neither its gossip port nor its version."""
+    tags = {ROLE_TAG: CLIENT_ROLE, "dc": datacenter, "id": node.id, "build": ""}
+    if (service := store.services.get((fold(node.name), fold(CONSUL_SERVICE)))) is not None:
+        tags |= {ROLE_TAG: SERVER_ROLE, "port": str(service.port)}
+    return Member(node.name, node.address, 0, tags, MemberStatus.FAILED, incarnation=0)
+
+
+def is_critical(store: Store, node: Node) -> bool:
+    """Whether the node's ``serfHealth`` is critical."""
+    return _health(store, node.name) is HealthStatus.CRITICAL
+
+
+def too_many_removals(store: Store, changes: Iterable[Reconciliation]) -> int:
+    """The number of nodes that the changes would remove, if it is over a third of all members' nodes; else 0."""
+    removals = sum(change.kind.removes for change in changes)
+    if removals <= ALWAYS_REMOVED:
+        return 0
+    driven = sum((fold(node.name), fold(SERF_HEALTH)) in store.checks for node in store.nodes)
+    return removals if removals > driven // 3 else 0
+
+
+def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:
+    old = store.nodes.get(fold(member.name))
+    node = _node(old, member)
+    service = consul_service(int(member.tags["port"])) if is_server(member.tags, datacenter) else None
+    is_known = old is not None and (old.name, old.id, old.address) == (node.name, node.id, node.address)
+    if is_known and _health(store, member.name) is HealthStatus.PASSING and (service is None or _has_service(store, member.name, service)):
+        return None
+    check = _check(member.name, HealthStatus.PASSING, ALIVE_OUTPUT)
+    # Its agent may register the node, with its metadata, before this command is applied. That registration must stay.
+    skip_node_update = is_known or old is None
+    command = Registration(node, skip_node_update=skip_node_update, service=service, checks=(check,))
+    return Reconciliation(ReconciliationKind.ALIVE, member.name, command)
+
+
+def _node(old: Node | None, member: Member) -> Node:
+    """The node from gossip. The metadata and further addresses, which the node's agent registered, stay while the node ID is the same."""
+    node = Node(member.name, member.address, member.tags.get("id", ""), tagged_addresses(member.address))
+    if old is None or (old.id and fold(old.id) != fold(node.id)):
+        return node
+    if old.address == node.address:
+        return replace(node, tagged_addresses=old.tagged_addresses, meta=old.meta)
+    stays = {tag: address for tag, address in old.tagged_addresses.items() if not tag.startswith("lan")}
+    return replace(node, tagged_addresses={**node.tagged_addresses, **stays}, meta=old.meta)
+
+
+def _failed(store: Store, member: Member) -> Reconciliation | None:
+    """Marks the node as critical. The node and its services stay."""
+    node = _known(store, member)
+    return None if node is None or is_critical(store, node) else _critical(node, ReconciliationKind.FAILED)
+
+
+def _critical(node: Node, kind: ReconciliationKind) -> Reconciliation:
+    check = _check(node.name, HealthStatus.CRITICAL, FAILED_OUTPUT)
+    return Reconciliation(kind, node.name, Registration(node, skip_node_update=True, checks=(check,)))
+
+
+def _gone(store: Store, member: Member, kind: ReconciliationKind) -> Reconciliation | None:
+    """Removes the member's node."""
+    node = _known(store, member)
+    return None if node is None else Reconciliation(kind, member.name, Deregistration(node.name))
+
+
+def _known(store: Store, member: Member) -> Node | None:
+    """The member's node. None if there is none, or if another node now has the name. A node without ID and without ``serfHealth`` was
+    never a member's, but registered later under its name."""
+    node = store.nodes.get(fold(member.name))
+    if node is None or not _may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
+        return None
+    return node
+
+
+def _may_be_its(node: Node, member: Member) -> bool:
+    """Whether the node has the member's ID, or none."""
+    return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
+
+
+def _health(store: Store, name: str) -> HealthStatus | None:
+    check = store.checks.get((fold(name), fold(SERF_HEALTH)))
+    return None if check is None else check.status
+
+
+def _check(node: str, status: HealthStatus, output: str) -> Check:
+    return Check(node=node, check_id=SERF_HEALTH, name=HEALTH_NAME, status=status, output=output)
+
+
+def _has_service(store: Store, name: str, wanted: Service) -> bool:
+    """Whether the node has this service. Only name and port count: other agents find servers by them, and the node's agent may change the
+    rest."""
+    service = store.services.get((fold(name), fold(CONSUL_SERVICE)))
+    return service is not None and (service.name, service.port) == (wanted.name, wanted.port)

@@ -1,0 +1,123 @@
+"""The health of the servers as the leader sees it, from Raft and gossip, and since when it has been so. Pure.
+
+A server is healthy only if both vouch for it. What is not known counts as not healthy.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.durations import format_duration
+from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.role_clients.consensus import Configuration, RaftMember
+
+UNKNOWN: Final = "none"
+STALLED_S: Final = 3.0
+"""A server that lacks committed entries must store one within this time. Its disk may hang, and a server before version 0.3 does not tell
+that its disk is full."""
+
+_IN_GOSSIP: Final = {
+    MemberStatus.ALIVE: "",
+    MemberStatus.FAILED: "gossip has lost it",
+    MemberStatus.LEAVING: "it is leaving the cluster",
+    MemberStatus.LEFT: "it has left the cluster",
+}
+
+
+class Observation(Struct, frozen=True):
+    """The facts for one report. ``servers`` are the servers in gossip, by node ID; None: gossip does not answer. A healthy server may be
+    silent for ``heartbeat_s``."""
+
+    configuration: Configuration
+    servers: Mapping[str, Member] | None
+    term: int
+    last_index: int
+    heartbeat_s: float
+    now_ns: int
+
+
+class _Past(Struct):
+    """One server at the last report. ``behind_since_ns``: since when it has lacked committed entries without storing one."""
+
+    healthy: bool | None = None
+    since_ns: int = 0
+    last_index: int = 0
+    behind_since_ns: int | None = None
+
+
+class ServerHealth:
+    """Remembers since when each server has been healthy or unhealthy."""
+
+    def __init__(self) -> None:
+        self._past: dict[tuple[str, str], _Past] = {}
+
+    def report(self, seen: Observation, settings: AutopilotConfiguration) -> AutopilotState:
+        """The servers in the Raft configuration, in order of name."""
+        members = sorted(seen.configuration.members, key=lambda member: (member.node_name, member.store_id))
+        servers = [self._server(member, seen, settings) for member in members]
+        self._past = {key: self._past[key] for key in ((member.node_id, member.store_id) for member in members)}
+        voters = [server for server in servers if server.voter]
+        quorum = 1 if seen.configuration.engine else len(voters) // 2 + 1  # another engine has its own quorum elsewhere
+        healthy = sum(server.healthy for server in voters)
+        return AutopilotState(settings, servers, max(0, healthy - quorum))
+
+    def forget(self) -> None:
+        """Forgets everything, because only the leader can judge the servers."""
+        self._past.clear()
+
+    def _server(self, member: RaftMember, seen: Observation, settings: AutopilotConfiguration) -> AutopilotServer:
+        gossip = None if seen.servers is None else seen.servers.get(member.node_id)
+        leads = member.node_id == seen.configuration.leader_id
+        last_index = seen.last_index if leads else member.match_index or 0
+        # A new leader counts the silence of a server from the election on. Only an acknowledged entry shows that the server has answered.
+        contact_ms = 0 if leads else member.last_contact_ms if last_index else None
+        past = self._past.setdefault((member.node_id, member.store_id), _Past())
+        if last_index != past.last_index or last_index >= seen.last_index:
+            past.last_index, past.behind_since_ns = last_index, None
+        if last_index < seen.last_index and past.behind_since_ns is None:
+            past.behind_since_ns = seen.now_ns
+        reason = _against_gossip(gossip, seen) or _against_raft(member, contact_ms, past, seen, settings)
+        if past.healthy is not (not reason):
+            past.healthy, past.since_ns = not reason, seen.now_ns
+        return AutopilotServer(
+            id=member.node_id,
+            name=member.node_name,
+            address=member.address,
+            serf_status=gossip.status.value if gossip is not None else UNKNOWN,
+            version=gossip.tags.get("build", "") if gossip is not None else "",
+            leader=leads,
+            voter=member.voter,
+            last_contact_ms=contact_ms,
+            last_term=0 if contact_ms is None else seen.term,
+            last_index=last_index,
+            healthy=not reason,
+            stable_since_ns=past.since_ns,
+            reason=reason,
+        )
+
+
+def _against_gossip(server: Member | None, seen: Observation) -> str:
+    """Why gossip does not vouch for the server; empty if it does."""
+    if seen.servers is None:
+        return "the leader's gossip does not answer"
+    return "gossip does not know it" if server is None else _IN_GOSSIP[server.status]
+
+
+def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen: Observation, settings: AutopilotConfiguration) -> str:
+    """Why the leader cannot count on the server for the next entry; empty if it can."""
+    behind = seen.last_index - past.last_index
+    if member.cannot_write:
+        return "its disk is full"
+    if contact_ms is None:
+        return "it has not answered the leader yet"
+    if contact_ms > (settings.last_contact_threshold_s + seen.heartbeat_s) * 1000:
+        return f"no answer to the leader for {format_duration(round(contact_ms / 1000, 1))}"
+    if behind > settings.max_trailing_logs:
+        return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
+    if past.behind_since_ns is not None and seen.now_ns - past.behind_since_ns > STALLED_S * 10**9:
+        return "it answers, but stores no new entries"
+    return ""

@@ -1,0 +1,220 @@
+"""Answers ListChanges from the latest changes. Pure.
+
+The rings have up to 30,000 changes, and a console asks again after each change. So only the changes on the screen become rows. The others
+are counted, and without a filter not even looked at.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
+from heapq import merge
+from itertools import groupby
+from operator import attrgetter
+from typing import Final, TypeAlias
+
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.changes import Changes, KeyEffect
+from rostra.catalog.store.effects import Effect
+from rostra.catalog.store.visibility import CATALOG, KEYS, lists_key, sees_node, sees_service, visible_set
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Resource
+from rostra.common.model.keys import rule_prefix
+from rostra.v1 import console_pb2
+from rostra.v1.console_pb2 import CHANGE_KIND_KEY, CHANGE_KIND_UNSPECIFIED, Change
+
+DEFAULT_ROWS: Final = 200
+MAX_ROWS: Final = 1000
+STEPS: Final = 60
+"""Steps of ``ListChangesResponse.per_step``."""
+AT_ONCE: Final = 64
+"""Changes that are counted in one step of ``scan``."""
+MILLISECOND_NS: Final = 1_000_000
+
+AnyEffect: TypeAlias = Effect | KeyEffect
+_index = attrgetter("index")
+_time_ns = attrgetter("time_ns")
+
+
+class Sight:
+    """What a caller may see of the changes. The same nodes and services come again and again, so the answers are kept."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+        self.sees_all = not visible_set(caller, CATALOG)
+        self.sees_all_keys = not visible_set(caller, KEYS)
+        self._known: dict[tuple[str, str], bool] = {}
+
+    def sees(self, node: str, service: str) -> bool:
+        """Whether the caller may see the service on the node; without a service, the node itself."""
+        if self.sees_all:
+            return True
+        known = self._known.get((node, service))
+        if known is None:
+            known = sees_service(self._caller, node, service) if service else sees_node(self._caller, node)
+            self._known[node, service] = known
+        return known
+
+    def sees_key(self, effect: KeyEffect) -> bool:
+        if self.sees_all_keys:
+            return True
+        if effect.is_prefix:
+            return self._caller.allows_all(Resource.KEY, self._caller.list_level, rule_prefix(effect.key))
+        return lists_key(self._caller, effect.key)
+
+
+class ChangeList:
+    """One answer. It is about the changes at the time of the constructor call. Other work may run between two steps of ``scan``."""
+
+    def __init__(self, changes: Changes, request: console_pb2.ListChangesRequest, caller: Caller, now_ms: int) -> None:
+        kind = request.kind
+        with_keys = has_keys(request)
+        with_effects = kind != CHANGE_KIND_KEY
+        self.rows: list[Change] = []
+        self._kind, self._sight = kind, Sight(caller)
+        self._query, self._service, self._node = request.query.lower(), request.service.lower(), request.node.lower()
+        self._limit = min(request.limit or DEFAULT_ROWS, MAX_ROWS)
+        self._before_index = request.before_index
+        self._now_ms = now_ms
+        self._reaches_ms = reaches_ms(changes, with_effects=with_effects, with_keys=with_keys, now_ms=now_ms)
+        self._from_ms, self._until_ms = request.since_ms or self._reaches_ms, request.until_ms or now_ms + 1
+        self._effects = _between(changes.effects if with_effects else (), request.since_ms, request.until_ms)
+        self._keys = _between(changes.keys if with_keys else (), request.since_ms, request.until_ms)
+        self._per_step: list[int] = []
+        self._next = 0
+
+    def scan(self) -> Iterator[None]:
+        """Makes the rows, then counts."""
+        last = 0
+        for index, group in groupby(merge(reversed(self._effects), reversed(self._keys), key=_index, reverse=True), key=_index):
+            entry = [each for each in group if self._matches(each)]
+            if entry and (not self._before_index or index < self._before_index):
+                rows = _joined(map(self._row, entry))
+                if self.rows and len(self.rows) + len(rows) > self._limit:
+                    self._next = last
+                    break
+                self.rows += rows
+                last = index
+            yield
+        if not self._before_index:
+            self._per_step = [0] * STEPS
+            yield from self._count(self._effects, self._sight.sees_all and not (self._kind or self._query or self._service or self._node))
+            yield from self._count(self._keys, self._sight.sees_all_keys and not self._query)
+
+    def answer(self) -> console_pb2.ListChangesResponse:
+        """The answer without ``meta``."""
+        return console_pb2.ListChangesResponse(
+            now_ms=self._now_ms, reaches_ms=self._reaches_ms, rows=self.rows, next=self._next, per_step=self._per_step
+        )
+
+    def _count(self, ring: Sequence[AnyEffect], matches_all: bool) -> Iterator[None]:
+        """Adds the changes to the steps. They are in order of time."""
+        if not matches_all:
+            found: list[AnyEffect] = []
+            for start in range(0, len(ring), AT_ONCE):
+                found += filter(self._matches, ring[start : start + AT_ONCE])
+                yield
+            ring = found
+        width_ms = max(self._until_ms - self._from_ms, 1) / STEPS
+        ends = [bisect_left(ring, int((self._from_ms + step * width_ms) * MILLISECOND_NS), key=_time_ns) for step in range(STEPS)]
+        for step, (start, end) in enumerate(zip(ends, (*ends[1:], len(ring)), strict=True)):
+            self._per_step[step] += end - start
+
+    def _matches(self, effect: AnyEffect) -> bool:
+        if isinstance(effect, KeyEffect):
+            return (not self._query or self._query in _key_text(effect).lower()) and self._sight.sees_key(effect)
+        if (self._kind and int(effect.kind) != self._kind) or (self._node and effect.node.lower() != self._node):
+            return False
+        if self._service and effect.service.lower() != self._service and not self._instances(effect):
+            return False
+        texts = (effect.node, effect.service, effect.service_id, effect.check_id)
+        return (not self._query or any(self._query in text.lower() for text in texts)) and self._sight.sees(effect.node, effect.service)
+
+    def _instances(self, effect: Effect) -> int:
+        """The number of instances whose state changed with the effect, as far as they are asked for and may be seen."""
+        sees, service = self._sight.sees, self._service
+        return sum(sees(effect.node, name) and (not service or name.lower() == service) for name, *_ in effect.moves)
+
+    def _row(self, effect: AnyEffect) -> Change:
+        if isinstance(effect, KeyEffect):
+            return Change(
+                index=effect.index,
+                time_ms=effect.time_ns // MILLISECOND_NS,
+                kind=CHANGE_KIND_KEY,
+                id=_key_text(effect),
+                detail="prefix" if effect.is_prefix else "locked" if effect.locked else "released" if effect.released else "",
+                count=max(effect.removed, 1),
+                removed=effect.removed > 0,
+            )
+        return Change(
+            index=effect.index,
+            time_ms=effect.time_ns // MILLISECOND_NS,
+            kind=console_pb2.ChangeKind.ValueType(effect.kind),
+            node=effect.node,
+            service=effect.service,
+            id=effect.check_id or effect.service_id,
+            before=console_pb2.HealthState.ValueType(effect.before),
+            after=console_pb2.HealthState.ValueType(effect.after),
+            detail=effect.detail,
+            instances=self._instances(effect),
+            count=1,
+            removed=not effect.after,
+        )
+
+
+def has_keys(request: console_pb2.ListChangesRequest) -> bool:
+    """Whether the request asks for changes of keys too."""
+    return request.kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
+
+
+def list_changes(
+    state: CatalogState, request: console_pb2.ListChangesRequest, caller: Caller, now_ms: int
+) -> console_pb2.ListChangesResponse:
+    """The answer without ``meta``, in one go."""
+    found = ChangeList(state.changes, request, caller, now_ms)
+    for _ in found.scan():
+        pass
+    return found.answer()
+
+
+def latest_changes(state: CatalogState, caller: Caller, limit: int = 5) -> list[Change]:
+    """The newest rows."""
+    found = ChangeList(state.changes, console_pb2.ListChangesRequest(), caller, 0)
+    for _ in found.scan():
+        if len(found.rows) >= limit:
+            break
+    return found.rows[:limit]
+
+
+def reaches_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, now_ms: int) -> int:
+    """The first millisecond since when all these changes are known. If that is the beginning of the log, the time of the first change."""
+    before_ns = max(changes.before_ns if with_effects else 0, changes.keys_before_ns if with_keys else 0)
+    if before_ns:
+        return before_ns // MILLISECOND_NS + 1
+    rings: tuple[Sequence[AnyEffect], ...] = (changes.effects, changes.keys)
+    return min((ring[0].time_ns // MILLISECOND_NS for ring in rings if ring), default=now_ms)
+
+
+def _between(ring: Iterable[AnyEffect], since_ms: int, until_ms: int) -> Sequence[AnyEffect]:
+    """A copy of the ring from one time until before another; 0: everything."""
+    found = tuple(ring)
+    end = bisect_left(found, until_ms * MILLISECOND_NS, key=_time_ns) if until_ms else len(found)
+    return found[bisect_left(found, since_ms * MILLISECOND_NS, key=_time_ns) : end]
+
+
+def _key_text(effect: KeyEffect) -> str:
+    return effect.key.decode(errors="replace")
+
+
+def _joined(changes: Iterable[Change]) -> list[Change]:
+    """Joins like changes. What differs between them is left empty."""
+    rows: dict[tuple[int, int, int, bool], Change] = {}
+    for change in changes:
+        row = rows.setdefault((change.kind, change.before, change.after, change.removed), change)
+        if row is not change:
+            for field in ("node", "service", "id", "detail"):
+                if getattr(row, field) != getattr(change, field):
+                    row.ClearField(field)
+            row.count += change.count
+            row.instances += change.instances
+    return sorted(rows.values(), key=attrgetter("kind"))

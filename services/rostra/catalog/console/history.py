@@ -1,0 +1,134 @@
+"""Answers GetServiceHistory: how many instances of a service were in each state over time. Pure.
+
+It starts from the present instances, and goes back through the latest changes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.console.change_lists import MILLISECOND_NS, Sight, reaches_ms
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.standing import CRITICAL, PASSING, WARNING, State
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.tables import Key
+from rostra.common.access.caller import Caller
+from rostra.v1 import console_pb2
+
+HOUR_MS: Final = 3_600_000
+DAY_MS: Final = 24 * HOUR_MS
+MAX_STEPS: Final = 240
+
+
+class Step(Struct, frozen=True, gc=False):
+    """The number of instances in each state from ``time_ms`` on. The number of a state is its place in ``counts``."""
+
+    time_ms: int
+    counts: tuple[int, ...]
+
+    def is_worse(self, other: Step) -> bool:
+        """The fewer instances are usable, the worse. If that is equal, the number of critical ones counts."""
+        mine, others = self.counts, other.counts
+        usable, other_usable = mine[PASSING] + mine[WARNING], others[PASSING] + others[WARNING]
+        return usable < other_usable or (usable == other_usable and mine[CRITICAL] > others[CRITICAL])
+
+
+class ServiceHistory:
+    """One answer. It is about the state and the changes at the time of the constructor call. Other work may run between two steps of
+    ``scan``."""
+
+    def __init__(self, state: CatalogState, request: console_pb2.GetServiceHistoryRequest, caller: Caller, now_ms: int) -> None:
+        self._sight = Sight(caller)
+        self._service, self._node, self._id = fold(request.service), fold(request.node), fold(request.id)
+        self._now_ms = now_ms
+        self._reaches_ms = reaches_ms(state.changes, with_keys=False, now_ms=now_ms)
+        self._from_ms = max(now_ms - min(request.last_ms or HOUR_MS, DAY_MS), self._reaches_ms)
+        self._effects = tuple(state.changes.effects)
+        self._counts = self._present(state)
+        self._meant: dict[tuple[str, str], bool] = {}
+        """Whether the instances of a service name on a node are asked for and may be seen."""
+        self._steps: list[Step] = []
+
+    def scan(self) -> Iterator[None]:
+        """Goes back in time, then thins out the steps."""
+        steps, counts, from_ns = self._steps, self._counts, self._from_ms * MILLISECOND_NS
+        for effect in reversed(self._effects):
+            if effect.time_ns < from_ns:
+                break
+            for name, service_id, before, after in effect.moves:
+                if self._is_meant(effect.node, name) and (not self._id or fold(service_id) == self._id):
+                    time_ms = effect.time_ns // MILLISECOND_NS
+                    if not steps or steps[-1].time_ms != time_ms:
+                        steps.append(Step(time_ms, tuple(counts)))
+                    counts[after] -= 1
+                    counts[before] += 1
+            yield
+        if not steps or steps[-1].time_ms != self._from_ms:
+            steps.append(Step(self._from_ms, tuple(counts)))
+        if len(steps) > MAX_STEPS:
+            yield from self._thin_out()
+
+    def answer(self) -> console_pb2.GetServiceHistoryResponse:
+        """The answer without ``meta``."""
+        steps = map(_step_to_proto, reversed(self._steps))
+        return console_pb2.GetServiceHistoryResponse(now_ms=self._now_ms, reaches_ms=self._reaches_ms, steps=steps)
+
+    def _present(self, state: CatalogState) -> list[int]:
+        store = state.store
+        keys = store.instance_keys(self._service)
+        if self._node or self._id:
+            keys = [key for key in keys if self._node in ("", key[0]) and self._id in ("", key[1])]
+        if not self._sight.sees_all:
+            keys = [key for key in keys if self._sees(store, key)]
+        faulty, counts = store.faults.among(keys), [0] * (len(State) + 1)
+        counts[PASSING] = len(keys) - len(faulty)
+        for key in faulty:
+            counts[store.faults.of_instance(key)] += 1
+        return counts
+
+    def _sees(self, store: Store, key: Key) -> bool:
+        node, service = store.nodes.get(key[0]), store.services.get(key)
+        return node is not None and service is not None and self._sight.sees(node.name, service.name)
+
+    def _is_meant(self, node: str, service: str) -> bool:
+        meant = self._meant.get((node, service))
+        if meant is None:
+            meant = fold(service) == self._service and self._node in ("", fold(node)) and self._sight.sees(node, service)
+            self._meant[node, service] = meant
+        return meant
+
+    def _thin_out(self) -> Iterator[None]:
+        """Keeps the last and the worst step of each part of the time."""
+        newest = self._steps[0]
+        end_ms = max(self._now_ms, newest.time_ms)
+        width_ms = (end_ms - self._from_ms) / (MAX_STEPS // 2 - 1) or 1
+        begin_ms, kept, worst = float(end_ms), list[Step](), newest
+        for step in self._steps:
+            if step.time_ms <= begin_ms:
+                if kept and worst is not kept[-1]:
+                    kept.append(worst)
+                kept.append(step)
+                worst = step
+                begin_ms = end_ms - ((end_ms - step.time_ms) // width_ms + 1) * width_ms
+            elif step.is_worse(worst):
+                worst = step
+            yield
+        self._steps = kept if worst is kept[-1] else [*kept, worst]
+
+
+def service_history(
+    state: CatalogState, request: console_pb2.GetServiceHistoryRequest, caller: Caller, now_ms: int
+) -> console_pb2.GetServiceHistoryResponse:
+    """The answer without ``meta``, in one go."""
+    found = ServiceHistory(state, request, caller, now_ms)
+    for _ in found.scan():
+        pass
+    return found.answer()
+
+
+def _step_to_proto(step: Step) -> console_pb2.HistoryStep:
+    counts = {state.name.lower(): step.counts[state] for state in State}
+    return console_pb2.HistoryStep(time_ms=step.time_ms, instances=console_pb2.StateCounts(**counts))

@@ -1,0 +1,257 @@
+"""ConsoleService: what is wrong, since when, and what changed. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Any, Final
+
+from rostra.catalog.console.change_lists import ChangeList, has_keys
+from rostra.catalog.console.finder import Finder
+from rostra.catalog.console.history import ServiceHistory
+from rostra.catalog.console.impact import impact_of
+from rostra.catalog.console.kept_rows import KeptRows
+from rostra.catalog.console.locks import LockList
+from rostra.catalog.console.messages import (
+    check_to_proto,
+    counts_to_proto,
+    hit_to_proto,
+    impact_to_proto,
+    instance_to_proto,
+    lock_to_proto,
+    node_to_proto,
+    problem_to_proto,
+    service_to_proto,
+    summary_to_proto,
+    tags_to_proto,
+    window_from_proto,
+)
+from rostra.catalog.console.overview import Problems, well_since_ms
+from rostra.catalog.console.rows import NodeRow
+from rostra.catalog.console.scans import has_too_many_keys, instances, search
+from rostra.catalog.console.window import R, Selected, Selection, row_limit
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.discovery import reads as queries
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.store.store import fold
+from rostra.catalog.store.visibility import lists_key, sees_node
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.members import Member
+from rostra.common.model.sessions import Session
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, keys_topic
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.errors import BadRequest
+from rostra.v1 import common_pb2, console_pb2, console_pb2_grpc
+from rostra.v1.console_pb2_grpc import ConsoleServiceStub
+
+HEALTH: Final = (NODES, SERVICES, ANY_CHECKS)
+"""One of these topics changes whenever the health of a service or node does."""
+CHANGES: Final = (*HEALTH, keys_topic(b""))
+"""One of these topics changes whenever there is something new to show. Their index, unlike that of the latest changes, is the same on all
+servers."""
+LATEST_CHANGES: Final = 5
+MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of rows in an answer. It then has fewer rows than were asked for."""
+MAX_TAGS: Final = 100
+
+
+class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
+    """Serves ConsoleService. ``members`` returns the members of the LAN pool by name, for the versions of their agents."""
+
+    def __init__(self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]]) -> None:
+        self.datacenters = parts.datacenters
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._kept = KeptRows(lambda: self._state, members)
+
+    def sweep(self, now: float) -> None:
+        """Frees what nobody has asked for in the last minutes."""
+        self._kept.sweep(now)
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def GetOverview(self, request: console_pb2.GetOverviewRequest, context: Any) -> console_pb2.GetOverviewResponse:
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        rows, problems = self._kept.of(caller, time.monotonic()), Problems()
+        async for service in in_slices(await rows.services(), await begin_request()):
+            problems.add_service(service)
+        async for node in in_slices(await rows.nodes(), await begin_request()):
+            problems.add_node(node)
+        state = self._state
+        overview = problems.overview(lambda node: [fold(service.name) for service in rows.services_on(fold(node))])
+        # A part of the changes ends with a whole log entry, so one with exactly five may have fewer.
+        latest = console_pb2.ListChangesRequest(limit=4 * LATEST_CHANGES, before_index=state.applied_index + 1)
+        return console_pb2.GetOverviewResponse(
+            meta=meta,
+            now_ms=now_ms(),
+            services=counts_to_proto(overview.services),
+            nodes=counts_to_proto(overview.nodes),
+            problems=map(problem_to_proto, overview.problems),
+            problem_count=overview.problem_count,
+            changes=(await self._changes(latest, caller)).rows[:LATEST_CHANGES],
+            well_since_ms=well_since_ms(state.changes, caller, now_ms()) if overview.is_well else 0,
+            hides_keys=_hides_keys(caller),
+        )
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def ListServiceHealth(self, request: console_pb2.ListServiceHealthRequest, context: Any) -> console_pb2.ListServiceHealthResponse:
+        selection: Selection[Any] = Selection(window_from_proto(request.window))
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        selected = await _select(selection, await self._kept.of(caller, time.monotonic()).services())
+        rows, selected = await _messages(selected, service_to_proto)
+        return console_pb2.ListServiceHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def ListNodeHealth(self, request: console_pb2.ListNodeHealthRequest, context: Any) -> console_pb2.ListNodeHealthResponse:
+        selection: Selection[Any] = Selection(window_from_proto(request.window))
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        kept = self._kept.of(caller, time.monotonic())
+        nodes = await kept.nodes()
+        if request.node:
+            nodes = [row for row in nodes if row.key == fold(request.node)]
+
+        def convert(row: NodeRow) -> console_pb2.NodeHealth:
+            return node_to_proto(row, len(kept.services_on(row.key)), len(kept.checks_on(row.key)))
+
+        rows, selected = await _messages(await _select(selection, nodes), convert)
+        return console_pb2.ListNodeHealthResponse(summary=summary_to_proto(selected, meta, now_ms()), rows=rows)
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def ListInstances(self, request: console_pb2.ListInstancesRequest, context: Any) -> console_pb2.ListInstancesResponse:
+        if not (request.service or request.node):
+            raise BadRequest("a service or a node is required", field="service")
+        selection: Selection[Any] = Selection(window_from_proto(request.window))
+        service, node, service_id = fold(request.service), fold(request.node), fold(request.id)
+        topic = Topic(TopicKind.SERVICE, service) if service else Topic(TopicKind.NODE, node)
+        meta, caller = await self._read(request.header, request.read, (topic,))
+        store, tags = self._state.store, Counter[str]()
+        here = store.nodes.get(node)
+        node_checks = store.checks_of(node, "") if here is not None and sees_node(caller, here.name) else []
+        async for row in instances(store, caller, service=service, node=node, service_id=service_id):
+            tags.update(row.tags)
+            selection.add(row)
+        rows, selected = await _messages(selection.result(), instance_to_proto)
+        return console_pb2.ListInstancesResponse(
+            summary=summary_to_proto(selected, meta, now_ms()),
+            rows=rows,
+            tags=tags_to_proto(tags, MAX_TAGS),
+            node_checks=map(check_to_proto, node_checks),
+        )
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def ListChanges(self, request: console_pb2.ListChangesRequest, context: Any) -> console_pb2.ListChangesResponse:
+        row_limit(request.limit)
+        if request.kind not in console_pb2.ChangeKind.values():
+            raise BadRequest(f"unknown kind {request.kind}", field="kind")
+        meta, caller = await self._read(request.header, request.read, CHANGES)
+        answer = await self._changes(request, caller)
+        answer.meta.CopyFrom(meta)
+        answer.hides_keys = has_keys(request) and _hides_keys(caller)
+        return answer
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def GetServiceHistory(self, request: console_pb2.GetServiceHistoryRequest, context: Any) -> console_pb2.GetServiceHistoryResponse:
+        if not request.service:
+            raise BadRequest("a service is required", field="service")
+        meta, caller = await self._read(request.header, request.read, (Topic(TopicKind.SERVICE, fold(request.service)),))
+        history = ServiceHistory(self._state, request, caller, now_ms())
+        async for _ in in_slices(history.scan(), await begin_request()):
+            pass
+        answer = history.answer()
+        answer.meta.CopyFrom(meta)
+        return answer
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def GetNodeImpact(self, request: console_pb2.GetNodeImpactRequest, context: Any) -> console_pb2.GetNodeImpactResponse:
+        if not request.node:
+            raise BadRequest("a node is required", field="node")
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        services = await self._kept.of(caller, time.monotonic()).services()
+        found = [row async for row in instances(self._state.store, caller, service="", node=fold(request.node))]
+        return console_pb2.GetNodeImpactResponse(meta=meta, services=map(impact_to_proto, impact_of(found, services)))
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def ListLocks(self, request: console_pb2.ListLocksRequest, context: Any) -> console_pb2.ListLocksResponse:
+        locks = LockList(request.query, request.after, request.limit)
+        meta, caller = await self._read(request.header, request.read, (SESSIONS_TOPIC, keys_topic(b"")))
+
+        def sees_session(session: Session) -> bool:
+            return caller.allows(Resource.SESSION, Level.READ, session.node)
+
+        store = self._state.store
+        async for key in in_slices(store.keys.locks.between(b"", None), await begin_request()):
+            if lists_key(caller, key):
+                locks.add(store, key, sees_session)
+        locked_since = self._state.changes.locked_since()
+        return console_pb2.ListLocksResponse(
+            meta=meta,
+            now_ms=now_ms(),
+            rows=[lock_to_proto(lock, locked_since.get(lock.record.key, 0)) for lock in locks.rows],
+            total=locks.total,
+            next=locks.next,
+            hides_keys=_hides_keys(caller),
+        )
+
+    @in_any_datacenter(ConsoleServiceStub)
+    async def Find(self, request: console_pb2.FindRequest, context: Any) -> console_pb2.FindResponse:
+        finder = Finder(request.query, request.limit)
+        meta, caller = await self._read(request.header, request.read, HEALTH)
+        hits = await search(finder, self._state.store, caller, self._kept.of(caller, time.monotonic()), partial(lists_key, caller))
+        hides = _hides_keys(caller)
+        too_many = not hides and has_too_many_keys(self._state.store)
+        return console_pb2.FindResponse(meta=meta, hits=map(hit_to_proto, hits), hides_keys=hides, too_many_keys=too_many)
+
+    async def _changes(self, request: console_pb2.ListChangesRequest, caller: Caller) -> console_pb2.ListChangesResponse:
+        changes = ChangeList(self._state.changes, request, caller, now_ms())
+        async for _ in in_slices(changes.scan(), await begin_request()):
+            pass
+        return changes.answer()
+
+    @property
+    def _state(self) -> CatalogState:
+        return self._driver.state
+
+    async def _read(
+        self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]
+    ) -> tuple[common_pb2.ReadMeta, Caller]:
+        """Waits until the state is fresh enough and, for a blocking query, until one of the topics has changed. Returns the freshness of
+        the answer, and who the request acts for. What is read afterwards may be newer, so the next blocking query may return once too
+        often."""
+        if options.filter:
+            raise BadRequest("the lists of the console have no filter expressions: use the window", field="filter")
+        meta = await self._reads.wait_for_change(
+            options, timeout_s(header), lambda: topics, lambda: queries.last_change(self._state, topics)
+        )
+        return meta, await self._access.caller()
+
+
+def _hides_keys(caller: Caller) -> bool:
+    return not caller.allows_all(Resource.KEY, caller.list_level, "")
+
+
+async def _select(selection: Selection[R], rows: Iterable[R]) -> Selected[R]:
+    async for row in in_slices(rows, await begin_request()):
+        selection.add(row)
+    return selection.result()
+
+
+async def _messages(selected: Selected[R], convert: Callable[[R], Any]) -> tuple[list[Any], Selected[R]]:
+    """The selected rows as messages, as many as fit into an answer."""
+    messages: list[Any] = []
+    size = 0
+    async for row in in_slices(selected.rows, await begin_request()):
+        messages.append(convert(row))
+        size += messages[-1].ByteSize()
+        if size >= MAX_ANSWER_BYTES:
+            break
+    return messages, selected.first(len(messages))
+
+
+def now_ms() -> int:
+    """The time of this server, from which "ago" is counted."""
+    return time.time_ns() // 1_000_000

@@ -1,0 +1,235 @@
+"""Changes the records of access control. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+
+Only what depends on the state is checked here: names and secrets are unique, links lead to records, and some fields never change. The texts
+are those of Consul 1.8.7. Whether the caller may write at all is decided before the log.
+"""
+
+from __future__ import annotations
+
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.access_tables import ONLY, access_key, kind_of
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.store import Store
+from rostra.common.model.access import (
+    ANONYMOUS_SECRET,
+    ANONYMOUS_TOKEN,
+    MANAGEMENT_POLICY,
+    AccessKind,
+    AuthMethod,
+    BeginAccess,
+    BindingRule,
+    Bootstrap,
+    Copied,
+    Link,
+    Policy,
+    Role,
+    SetAccess,
+    Token,
+    digest,
+)
+from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
+
+R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap)
+
+MAX_EXPIRED: Final = 1024
+"""Most tokens that one command removes. It takes a few milliseconds."""
+
+MANAGEMENT_RULES: Final = """\
+acl = "write"
+keyring = "write"
+operator = "write"
+agent_prefix "" { policy = "write" }
+event_prefix "" { policy = "write" }
+key_prefix "" { policy = "write" }
+node_prefix "" { policy = "write" }
+query_prefix "" { policy = "write" }
+service_prefix "" {
+  policy = "write"
+  intentions = "write"
+}
+session_prefix "" { policy = "write" }
+"""
+
+
+def set_access(store: Store, moment: Moment, command: SetAccess) -> None:
+    """Creates or replaces a record."""
+    create_built_in(store, moment)
+    record, key = command.record, access_key(command.record)
+    match record:
+        case Policy(origin=origin) | Role(origin=origin) | Token(origin=origin) if origin:
+            _set_copy(store, moment, record, key)
+        case Policy():
+            old = store.access.policies.get(key)
+            _check_named(record, old, store.access.policies.find(record.name.lower()), command.create, "policy")
+            _check_management(record, old)
+            store.access.policies.set(key, _at(moment, record, old))
+        case Role():
+            old_role = store.access.roles.get(key)
+            _check_named(record, old_role, store.access.roles.find(record.name.lower()), command.create, "role")
+            _check_links(store, record)
+            store.access.roles.set(key, _at(moment, record, old_role))
+        case Token():
+            old_token = store.access.tokens.get(key)
+            token = _new_token(store, record) if command.create else _changed_token(record, old_token)
+            _check_links(store, token)
+            store.access.tokens.set(key, _at(moment, token, old_token))
+        case AuthMethod():
+            old_method = store.access.auth_methods.get(key)
+            if old_method is not None and old_method.type != record.type:
+                raise BadRequest("the Type field of an Auth Method is immutable", field="Type")
+            store.access.auth_methods.set(key, _at(moment, record, old_method))
+        case BindingRule():
+            old_rule = store.access.binding_rules.get(key)
+            _check_binding_rule(store, record, old_rule, command.create)
+            store.access.binding_rules.set(key, _at(moment, record, old_rule))
+
+
+def _set_copy(store: Store, moment: Moment, copy: Copied, key: str) -> None:
+    """Stores a copy of a record of the primary datacenter, where it was checked. A record with the same name or secret that was made here
+    gives way."""
+    table = store.access.by_kind[kind_of(copy)]
+    rival = table.rival(key, copy)
+    if rival is not None and not rival.origin:
+        table.set(access_key(rival), None)
+    old = table.get(key)
+    table.set(key, replace(copy, create_index=moment.index if old is None else old.create_index, modify_index=moment.index))
+
+
+def remove_access(store: Store, kind: AccessKind, record_id: str) -> None:
+    """Removes a record. An unknown one is ignored. Links to it stay, but lead nowhere."""
+    access, key = store.access, record_id.lower()
+    if kind is AccessKind.POLICY and key == MANAGEMENT_POLICY:
+        raise BadRequest("Delete operation not permitted on the builtin global-management policy", field="ID")
+    if kind is AccessKind.TOKEN and key == ANONYMOUS_TOKEN:
+        raise BadRequest("Delete operation not permitted on the anonymous token", field="AccessorID")
+    if key not in access.by_kind[kind]:
+        return
+    access.by_kind[kind].set(key, None)
+    if kind is AccessKind.AUTH_METHOD:
+        for rule in [each for each in access.binding_rules if each.auth_method.lower() == key]:
+            access.binding_rules.set(access_key(rule), None)
+        for token in [each for each in access.tokens if each.auth_method.lower() == key and not each.origin]:
+            access.tokens.set(access_key(token), None)
+
+
+def begin_access(store: Store, moment: Moment, command: BeginAccess) -> None:
+    """Creates the built-in records, and a management token if the command may."""
+    access, token = store.access, command.token
+    bootstrap = access.bootstraps.get(ONLY)
+    if token is not None and not command.configured:
+        check_bootstrap(store, command.reset_index)
+    create_built_in(store, moment)
+    if token is None or (command.configured and access.tokens.find(digest(token.secret_id)) is not None):
+        return
+    token = replace(_new_token(store, token), policies=(Link(MANAGEMENT_POLICY),), create_time_ns=moment.time_ns)
+    access.tokens.set(access_key(token), _at(moment, token, None))
+    access.bootstraps.set(ONLY, _at(moment, Bootstrap(token.accessor_id), bootstrap))
+
+
+def check_bootstrap(store: Store, reset_index: int) -> None:
+    """Raises an error if the bootstrap is used up, and ``reset_index`` does not permit another one."""
+    bootstrap = store.access.bootstraps.get(ONLY)
+    if bootstrap is None or reset_index == bootstrap.modify_index:
+        return
+    if reset_index:
+        wrong = f"specified {reset_index}, reset index: {bootstrap.modify_index}"
+        raise BadRequest(f"Invalid bootstrap reset index ({wrong})", field="reset_index")
+    raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {bootstrap.modify_index})")
+
+
+def create_built_in(store: Store, moment: Moment) -> None:
+    """Creates the management policy and the anonymous token if they are missing. They come before all other records, so their names are
+    free."""
+    access = store.access
+    if MANAGEMENT_POLICY not in access.policies:
+        policy = Policy(MANAGEMENT_POLICY, "global-management", "Grants every right", MANAGEMENT_RULES)
+        access.policies.set(MANAGEMENT_POLICY, _at(moment, policy, None))
+    if ANONYMOUS_TOKEN not in access.tokens:
+        anonymous = Token(ANONYMOUS_TOKEN, ANONYMOUS_SECRET, "Anonymous Token", create_time_ns=moment.time_ns)
+        access.tokens.set(ANONYMOUS_TOKEN, _at(moment, anonymous, None))
+
+
+def expire_tokens(store: Store, moment: Moment) -> None:
+    """Removes the tokens that have expired, at most ``MAX_EXPIRED``."""
+    for key in store.access.tokens.expired(moment.time_ns, MAX_EXPIRED):
+        store.access.tokens.set(key, None)
+
+
+def _at(moment: Moment, record: R, old: R | None) -> R:
+    """The record with its indexes."""
+    return replace(record, create_index=moment.index if old is None else old.create_index, modify_index=moment.index)
+
+
+def _check_named(record: Policy | Role, old: Policy | Role | None, namesake: Policy | Role | None, create: bool, kind: str) -> None:
+    """Checks that a new record is new, that a changed one exists, and that no other has its name."""
+    if old is None and not create:
+        raise NotFound(f"cannot find {kind} {record.id}")
+    if old is not None and create:
+        raise Conflict(f"Invalid {kind.title()}: the ID is already in use")
+    if namesake is not None and namesake is not old:
+        problem = f'A {kind.title()} with Name "{record.name}"' if create else f'A {kind} with name "{record.name}"'
+        raise Conflict(f"Invalid {kind.title()}: {problem} already exists")
+
+
+def _check_management(policy: Policy, old: Policy | None) -> None:
+    """The built-in policy may only get another name and description."""
+    if old is None or access_key(old) != MANAGEMENT_POLICY:
+        return
+    if policy.rules != old.rules:
+        raise BadRequest("Changing the Rules for the builtin global-management policy is not permitted", field="Rules")
+    if policy.datacenters != old.datacenters:
+        raise BadRequest("Changing the Datacenters of the builtin global-management policy is not permitted", field="Datacenters")
+
+
+def _check_links(store: Store, record: Role | Token) -> None:
+    for link in record.policies:
+        if link.id.lower() not in store.access.policies:
+            raise BadRequest(f'No such ACL policy with ID "{link.id}"', field="Policies")
+    for link in record.roles if isinstance(record, Token) else ():
+        if link.id.lower() not in store.access.roles:
+            raise BadRequest(f'No such ACL role with ID "{link.id}"', field="Roles")
+
+
+def _new_token(store: Store, token: Token) -> Token:
+    """Checks what is unique. No accessor is the secret of another token either, because people confuse the two."""
+    tokens = store.access.tokens
+    for name, value in (("AccessorID", token.accessor_id), ("SecretID", token.secret_id)):
+        if value.lower() in tokens or tokens.find(digest(value)) is not None:
+            raise Conflict(f"Invalid Token: {name} is already in use")
+    if token.auth_method and token.auth_method.lower() not in store.access.auth_methods:
+        raise PermissionDenied("ACL not found")
+    return token
+
+
+def _changed_token(token: Token, old: Token | None) -> Token:
+    """The new record of a token. What never changes is taken from the old one, and must be the same if it is given."""
+    if old is None:
+        raise NotFound(f'Cannot find token "{token.accessor_id}"')
+    if token.secret_id not in ("", old.secret_id):
+        raise BadRequest("Changing a tokens SecretID is not permitted", field="SecretID")
+    if token.is_local != old.is_local:
+        raise BadRequest(f"cannot toggle local mode of {old.accessor_id}", field="Local")
+    if token.auth_method not in ("", old.auth_method):
+        raise BadRequest(f"Cannot change AuthMethod of {old.accessor_id}", field="AuthMethod")
+    if token.expiration_time_ns not in (0, old.expiration_time_ns):
+        raise BadRequest(f"Cannot change expiration time of {old.accessor_id}", field="ExpirationTime")
+    return replace(
+        token,
+        accessor_id=old.accessor_id,
+        secret_id=old.secret_id,
+        create_time_ns=old.create_time_ns,
+        expiration_time_ns=old.expiration_time_ns,
+        auth_method=old.auth_method,
+    )
+
+
+def _check_binding_rule(store: Store, rule: BindingRule, old: BindingRule | None, create: bool) -> None:
+    if old is None and not create:
+        raise NotFound(f"cannot find binding rule {rule.id}")
+    if old is not None and old.auth_method.lower() != rule.auth_method.lower():
+        raise BadRequest("the AuthMethod field of an Binding Rule is immutable", field="AuthMethod")
+    if rule.auth_method.lower() not in store.access.auth_methods:
+        raise BadRequest(f'cannot find auth method with name "{rule.auth_method}"', field="AuthMethod")

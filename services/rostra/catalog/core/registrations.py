@@ -1,0 +1,198 @@
+"""Applies registrations and deregistrations. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+
+The rules and their texts are those of Consul 1.8.7, found by experiment; tests/unit/catalog/test_interop.py repeats the experiments. Three
+rules may surprise:
+
+- If a registration gives a known node ID a new name, the node starts again without services and checks.
+- A registration without a node ID removes the ID of the node.
+- A check keeps the name and tags that its service had when the check was registered.
+
+``index`` is the log index of the command.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.catalog import (
+    SERF_HEALTH,
+    Check,
+    CheckDefinition,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+    Weights,
+)
+from rostra.common.model.check_kinds import CHECK_KINDS
+from rostra.common.model.rules import MAX_WEIGHT
+from rostra.common.model.topics import SEPARATOR
+from rostra.errors import BadRequest, Conflict, NotFound
+
+
+def register(store: Store, moment: Moment, registration: Registration) -> None:
+    _require_name(registration.node.name, "Must provide node", "Node")
+    key = fold(registration.node.name)
+    if registration.session:
+        _require_session(store, key, registration.session)
+    if not (registration.skip_node_update and key in store.nodes):
+        register_node(store, moment.index, registration.node)
+    if registration.service is not None:
+        register_service(store, moment.index, key, registration.service)
+    for check in registration.checks:
+        register_check(store, moment, key, registration.node.name, check)
+
+
+def _require_session(store: Store, node: str, session_id: str) -> None:
+    session = store.sessions.get(fold(session_id))
+    if session is None or fold(session.node) != node:
+        raise NotFound(f"the session {session_id} has ended")
+
+
+def register_node(store: Store, index: int, node: Node) -> None:
+    """Finds the existing node by ID, then by name. Refuses a name that a living node with another ID has."""
+    key = fold(node.name)
+    holder = store.nodes.get(key)
+    known = store.node_with_id(node.id) if node.id else None
+    if known is not None and known.name != node.name:
+        _refuse_if_reserved(store, node, holder, f'"{node.id}" ({node.address})')
+        _remove_node(store, fold(known.name))
+        holder = store.nodes.get(key)
+    elif known is None and node.id:
+        _refuse_if_reserved(store, node, holder, f'"{node.id}"')
+    kept = holder.coordinate if holder is not None else None
+    if node.coordinate is not kept:
+        node = replace(node, coordinate=kept)
+    old = known or holder
+    created = old.create_index if old is not None else index
+    if holder is None or not _same(holder, node) or holder.create_index != created:
+        store.set_node(key, replace(node, create_index=created, modify_index=index))
+
+
+def changes_node(store: Store, node: Node) -> bool:
+    """Whether ``register_node`` would change anything."""
+    holder = store.nodes.get(fold(node.name))
+    known = store.node_with_id(node.id) if node.id else None
+    is_renamed = known is not None and known.name != node.name
+    return is_renamed or holder is None or not _same(holder, replace(node, coordinate=holder.coordinate))
+
+
+def _refuse_if_reserved(store: Store, node: Node, holder: Node | None, who: str) -> None:
+    if holder is None or not holder.id or fold(holder.id) == fold(node.id) or not _is_alive(store, fold(holder.name)):
+        return
+    raise Conflict(
+        f"failed inserting node: Error while renaming Node ID: {who}: Node name {node.name} is reserved by node "
+        f"{holder.id} with name {holder.name} ({holder.address})"
+    )
+
+
+def _is_alive(store: Store, node: str) -> bool:
+    """The last status from gossip. Only members have this check, so the name of an external node is never reserved."""
+    check = store.checks.get((node, fold(SERF_HEALTH)))
+    return check is not None and check.status is not HealthStatus.CRITICAL
+
+
+def register_service(store: Store, index: int, node: str, service: Service) -> None:
+    _require_name(service.name, "Must provide service name with ID", "Service.Service")
+    _require_name(service.id, "Must provide service ID", "Service.ID")
+    key = (node, fold(service.id))
+    if not _is_sensible(service.weights):
+        service = replace(service, weights=Weights())
+    old = store.services.get(key)
+    if old is None or not _same(old, service):
+        created = index if old is None else old.create_index
+        store.set_service(key, replace(service, create_index=created, modify_index=index))
+
+
+def register_check(store: Store, moment: Moment, node: str, name: str, check: Check) -> None:
+    if check.node and check.node != name:
+        raise BadRequest(f'check node "{check.node}" does not match node "{name}"', field="Check.Node")
+    check_id = check.check_id or check.name
+    _require_name(check_id, "Must provide a check ID or a name", "Check.CheckID")
+    if check.service_id:
+        service = store.services.get((node, fold(check.service_id)))
+        if service is None:
+            raise BadRequest(f'failed inserting check: Missing service registration on node "{name}"', field="Check.ServiceID")
+        service_name, service_tags = service.name, service.tags
+    else:
+        service_name, service_tags = "", ()
+    key = (node, fold(check_id))
+    old = store.checks.get(key)
+    check = replace(
+        check,
+        node=name,
+        check_id=check_id,
+        service_name=service_name,
+        service_tags=service_tags,
+        type=check.type or check_type(check.definition),
+        status_since_ns=status_since(old, check, moment),
+    )
+    if old is None or not _same(old, check):
+        created = moment.index if old is None else old.create_index
+        store.set_check(key, replace(check, create_index=created, modify_index=moment.index))
+
+
+def status_since(old: Check | None, new: Check, moment: Moment) -> int:
+    """Since when the check has been in its state, if ``new`` replaces ``old`` at ``moment``."""
+    return old.status_since_ns if old is not None and old.status is new.status else moment.time_ns
+
+
+def deregister(store: Store, removal: Deregistration) -> None:
+    """Removes a service, else a check, else the node. Consul uses this order if a request names several."""
+    _require_name(removal.node, "Must provide node", "Node")
+    node = fold(removal.node)
+    if removal.service_id:
+        key = (node, fold(removal.service_id))
+        if key in store.services:
+            _remove_checks(store, node, store.checks_of(*key))
+            store.set_service(key, None)
+    elif removal.check_id:
+        key = (node, fold(removal.check_id))
+        if key in store.checks:
+            store.set_check(key, None)
+    elif node in store.nodes:
+        _remove_node(store, node)
+
+
+def _remove_node(store: Store, node: str) -> None:
+    _remove_checks(store, node, store.checks_on(node))
+    for service in store.services_on(node):
+        store.set_service((node, fold(service.id)), None)
+    store.set_node(node, None)
+
+
+def _remove_checks(store: Store, node: str, checks: Sequence[Check]) -> None:
+    for check in checks:
+        store.set_check((node, fold(check.check_id)), None)
+
+
+def check_type(definition: CheckDefinition) -> str:
+    """The check's type in Consul's words. Empty if the definition does not say how to run the check."""
+    if definition.ttl_s:
+        return "ttl"
+    if not definition.interval_s:
+        return ""
+    return next((kind.type for kind in CHECK_KINDS if getattr(definition, kind.field)), "")
+
+
+def _same(old: Node | Service | Check, new: Node | Service | Check) -> bool:
+    """Whether the records are equal, except for their indexes."""
+    return replace(new, create_index=old.create_index, modify_index=old.modify_index) == old
+
+
+def _is_sensible(weights: Weights) -> bool:
+    """Whether the weights are within Consul's limits. If not, the default weights apply."""
+    return 1 <= weights.passing <= MAX_WEIGHT and 0 <= weights.warning <= MAX_WEIGHT
+
+
+def _require_name(name: str, message: str, field: str) -> None:
+    """Raises ``BadRequest`` for an empty name, or a name with a NUL character: NUL joins the parts of a topic entry's key."""
+    if not name:
+        raise BadRequest(message, field=field)
+    if SEPARATOR in name:
+        raise BadRequest(f"{field} contains a NUL character", field=field)

@@ -1,0 +1,109 @@
+"""What a request ID may find, and what is made of it. Pure.
+
+The log has the client's ID as it is, so a server of any version applies a repeated write once. To name an ID is no right, though:
+
+- A repeated write is judged like a new one (``write_service``).
+- It gets a remembered outcome only if it has the same *subject*: it does the same to the same records (``results``).
+- A caller without a token gets a token only under an ID that is made of its credentials too (``claimed_id``).
+- The audit log has a one-way hash (``shown_id``).
+"""
+
+from __future__ import annotations
+
+import uuid
+from hashlib import blake2b
+from typing import Final, assert_never
+
+from msgspec import msgpack
+
+from rostra.catalog.store.access_tables import access_key, kind_of
+from rostra.common.model.access import BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.autopilot import AutopilotChange
+from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.keys import (
+    CatalogVerb,
+    CheckOperation,
+    KeyOperation,
+    KeyVerb,
+    NodeOperation,
+    Operation,
+    ServiceOperation,
+    Transaction,
+)
+from rostra.common.model.queries import RemoveQuery, SetQuery
+from rostra.common.model.sessions import CreateSession, DestroySession
+
+SUBJECT_BYTES: Final = 12
+_PLAIN_READS: Final = (KeyVerb.GET, KeyVerb.GET_OR_EMPTY, KeyVerb.GET_TREE, CatalogVerb.GET)
+"""They need no right, and a server may have replaced them (``transaction_reads``)."""
+_encode: Final = msgpack.Encoder().encode
+
+
+def subject_of(command: Command) -> bytes:
+    """A digest of what the command does to which records. Snapshots have it, so it must stay the same in later versions."""
+    return blake2b(_encode(_subject(command)), digest_size=SUBJECT_BYTES).digest()
+
+
+def claimed_id(request_id: bytes, *credentials: str) -> uuid.UUID:
+    """The accessor ID of the token that a bootstrap or a login makes. Only the same request with the same credentials finds it again."""
+    return uuid.UUID(bytes=blake2b(_encode((request_id, *credentials)), digest_size=16, person=b"rostra token").digest(), version=4)
+
+
+def shown_id(request_id: bytes) -> str:
+    """The ID for the audit log. It is the same for all attempts of a request, and finds nothing."""
+    return blake2b(request_id, digest_size=16, person=b"rostra audit").hexdigest() if request_id else ""
+
+
+def _subject(command: Command) -> tuple[object, ...]:
+    """Leaves out what two servers may fill in differently for one request: secrets, times, and the node of a session."""
+    subject: tuple[object, ...]
+    match command:
+        case KeyOperation():
+            subject = _operation(command)
+        case Registration(node=node, service=service, checks=checks):
+            subject = "register", node.name, service and (service.id, service.name), [(each.check_id, each.service_id) for each in checks]
+        case Deregistration(node=node_name, service_id=service_id, check_id=check_id):
+            subject = "deregister", node_name, service_id, check_id
+        case CommandGroup(commands):
+            subject = "group", *map(_subject, commands)
+        case Transaction(operations):
+            subject = "transaction", *(_operation(each) for each in operations if each.verb not in _PLAIN_READS)
+        case CoordinateUpdate(node_name):
+            subject = "coordinate", node_name
+        case AutopilotChange():
+            subject = ("autopilot",)
+        case CreateSession(session):
+            subject = "create session", session.id
+        case DestroySession(session_id):
+            subject = "destroy session", session_id
+        case SetQuery(query, create):
+            subject = "set query", create, query.id, query.name
+        case RemoveQuery(query_id):
+            subject = "remove query", query_id
+        case SetAccess(record, create):
+            subject = "set access", create, kind_of(record).value, access_key(record)
+        case RemoveAccess(kind, record_id):
+            subject = "remove access", kind.value, record_id
+        case BeginAccess(token):
+            subject = "begin access", token and token.accessor_id
+        case ExpireTokens():
+            subject = ("expire tokens",)
+        case RestorePart(restore_id=restore_id, number=number):
+            subject = "restore", restore_id, number
+        case _:
+            assert_never(command)
+    return subject
+
+
+def _operation(operation: Operation) -> tuple[object, ...]:
+    verb = operation.verb.value
+    match operation:
+        case KeyOperation(_, key):
+            return "key", verb, key
+        case NodeOperation(_, node):
+            return "node", verb, node.name, node.id
+        case ServiceOperation(_, node_name, service):
+            return "service", verb, node_name, service.id, service.name
+        case CheckOperation(_, check):
+            return "check", verb, check.node, check.check_id, check.service_id

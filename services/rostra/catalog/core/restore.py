@@ -1,0 +1,145 @@
+"""Applies the parts of a restore. They build a second state beside the present one. The last part replaces the present state.
+
+This is part of the state machine, so the rule at the top of ``state`` holds here too. The decisions (docs/design/backup.md):
+
+- Indexes of the backup are not used, because they are of another log or of the past, and indexes never go back. A record that exists here
+  keeps its create index. Its modify index is that of the log entry that restores it.
+- The autopilot configuration is that of the backup. If the backup has none, the present one stays.
+- Gossip decides whether a member is alive, not the backup. So a node's ``serfHealth`` keeps its present status. If this cluster does not
+  have the node (with this ID), ``serfHealth`` is critical until the leader hears of the member.
+- A check that has the same status here keeps the time since when it has it. A check that does not exist here has the time of the backup.
+- Sessions and locks are those of the backup. A session whose check is critical or missing ends at once. A key that somebody holds now, and
+  that the backup does not show as locked by the same session, gets the lock delay of that session. Lock indexes do not go back.
+"""
+
+from __future__ import annotations
+
+import zlib
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.catalog.core.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, Record, decode_frame, is_in, record_of, require
+from rostra.catalog.core.registrations import status_since
+from rostra.catalog.core.session_commands import delay_lock, end_lost_sessions
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.record_types import RECORDS
+from rostra.catalog.store.session_table import bindings
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.autopilot import AutopilotConfiguration
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart
+from rostra.common.model.keys import KeyValue
+from rostra.common.model.proto import autopilot_from_proto
+from rostra.errors import Conflict
+
+PATIENCE_NS: Final = 60 * 10**9
+"""A restore ends without effect if the next part does not arrive within this time."""
+NOT_SEEN: Final = "Restored from a backup: gossip has not seen this node yet"
+
+_FRAMES_AT_ONCE: Final = 1 << 20
+
+
+class Staging:
+    """The state that a restore has built so far: ``store`` and ``autopilot``. Do not use it after an error."""
+
+    def __init__(self, restore_id: bytes, first_index: int) -> None:
+        self.restore_id = restore_id
+        self.first_index = first_index
+        self.next_number = 0
+        self.time_ns = 0
+        self.store = Store()
+        self.autopilot: AutopilotConfiguration | None = None
+
+    def is_over(self, time_ns: int) -> bool:
+        """Whether the next part is overdue."""
+        return time_ns - self.time_ns > PATIENCE_NS
+
+    def add(self, part: RestorePart, moment: Moment, present: Store) -> None:
+        """Adds the next part, whose log entry is at ``moment``. Raises ``Conflict``."""
+        if part.restore_id != self.restore_id or part.number != self.next_number:
+            raise Conflict("another restore has begun" if part.restore_id != self.restore_id else "a piece of the restore is missing")
+        reader = FrameReader()
+        reader.feed(_inflated(part.frames))
+        for data in reader.take(_FRAMES_AT_ONCE):
+            frame = decode_frame(data)
+            kind = frame.WhichOneof("content")
+            require(kind in CONTENT, "a frame out of place")
+            if kind == "autopilot":
+                self.autopilot = autopilot_from_proto(frame.autopilot)
+            else:
+                record = record_of(frame, is_in(self.store))
+                if record.needs_level_2 and not part.has_coordinates:
+                    # A server of level 1 ignores coordinates and refuses other records, and all servers must reach the same state.
+                    require(isinstance(record.value, Node), "a frame out of place")
+                    record = Record(record.row, record.key, replace(record.value, coordinate=None))
+                self._here(record, moment, present).put(self.store)
+        self.store.commit()
+        require(reader.is_empty, "half a frame at the end of a piece")
+        self.next_number += 1
+        self.time_ns = moment.time_ns
+
+    def finish(self, moment: Moment, present: Store) -> Store:
+        """The restored state, which takes effect at ``moment``. Records that changed here during the restore get its index as their modify
+        index, so that it does not go back."""
+        store = self.store
+        for row in RECORDS:
+            mine = row.table(store)
+            for key, _ in row.table(present).changed_after(self.first_index):
+                if (staged := mine.get(key)) is not None:
+                    row.put(store, key, replace(staged, modify_index=moment.index))
+        store.commit()
+        self._delay_locks(moment, present)
+        for session in store.sessions:
+            for binding in bindings(session):
+                check = store.checks.get(binding)
+                if binding[1] and (check is None or check.status is HealthStatus.CRITICAL):
+                    store.sessions.lose(binding)
+        end_lost_sessions(store, moment)
+        store.commit()
+        if store.keys or present.keys.index_below(b""):  # a server that does not know keys must be able to read the snapshot
+            store.keys.deletions.add(moment.index, b"", is_prefix=True)
+        return store
+
+    def _delay_locks(self, moment: Moment, present: Store) -> None:
+        """Takes over the present lock delays, and begins those of the locks that end with this restore."""
+        locks = self.store.keys.locks
+        for key, until_ns in present.keys.locks.delays():
+            locks.set_delay(key, until_ns)
+        for key in present.keys.locks.between(b"", None):
+            held, restored = present.keys.get(key), self.store.keys.get(key)
+            assert held is not None, "a locked key exists"
+            if restored is None or restored.session != held.session:
+                session = present.sessions.get(held.session)
+                assert session is not None, "a lock has its session"
+                delay_lock(locks, moment, key, session)
+
+    def _here(self, record: Record, moment: Moment, present: Store) -> Record:
+        """The record with the indexes, and the member status, of this cluster."""
+        index = moment.index
+        old, value = record.row.table(present).get(record.key), record.value
+        if isinstance(value, Check):
+            if fold(value.check_id) == fold(SERF_HEALTH):
+                value = self._as_gossip_said(record.key[0], value, moment, present)
+            if isinstance(old, Check):
+                value = replace(value, status_since_ns=status_since(old, value, moment))
+        elif isinstance(value, KeyValue) and old is not None:
+            value = replace(value, lock_index=max(value.lock_index, old.lock_index) + (value.session not in ("", old.session)))
+        created = index if old is None else old.create_index
+        return Record(record.row, record.key, replace(value, create_index=created, modify_index=index))
+
+    def _as_gossip_said(self, name: str, check: Check, moment: Moment, present: Store) -> Check:
+        known = present.checks.get((name, fold(check.check_id)))
+        here, restored = present.nodes.get(name), self.store.nodes.get(name)
+        if known is None or here is None or restored is None or fold(here.id) != fold(restored.id):
+            return replace(check, status=HealthStatus.CRITICAL, output=NOT_SEEN, status_since_ns=moment.time_ns)
+        return replace(check, status=known.status, output=known.output)
+
+
+def _inflated(data: bytes) -> bytes:
+    inflater = zlib.decompressobj()
+    try:
+        frames = inflater.decompress(data, 2 * MAX_FRAME_SIZE)
+    except zlib.error:
+        raise Conflict("the catalog's snapshot has a piece that cannot be decompressed") from None
+    require(inflater.eof and not inflater.unused_data, "a piece of the wrong size")
+    return frames

@@ -1,0 +1,99 @@
+"""The outcomes of the last request IDs. A repeated request gets the first outcome and is not applied again (docs/architecture.md, "A
+write")."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.core.request_ids import subject_of
+from rostra.common.model.changes import Command
+from rostra.common.model.keys import TransactionResult
+from rostra.common.model.proto_keys import transaction_result_to_proto
+from rostra.errors import BadRequest, RostraError, UnknownOutcome
+
+MAX_RESULTS: Final = 32_768
+"""Outcomes remembered. The catalog cannot apply that many writes within the hold time."""
+MAX_TRANSACTION_BYTES: Final = 1024
+"""Largest encoded result of a transaction that is remembered. A repeated request gets no result if it was larger."""
+
+
+class CommandOutcome(Struct, frozen=True):
+    """The outcome of a command: the log index at which it was first applied, and the error if it was refused. ``transaction`` is the result
+    of a transaction, whether it was refused or not."""
+
+    index: int
+    error: RostraError | None = None
+    transaction: TransactionResult | None = None
+
+
+def reused_id() -> BadRequest:
+    """The error for a request that has the ID of another one."""
+    return BadRequest("request_id is that of another request: choose 16 random bytes for each", field="header.request_id")
+
+
+class Results:
+    """The last ``limit`` outcomes in the order of the log. They are the same on every catalog. Each has the subject of its command
+    (``request_ids``), unless it came in the snapshot of an older version."""
+
+    def __init__(self, *, limit: int = MAX_RESULTS) -> None:
+        self._limit = limit
+        self._results: dict[bytes, CommandOutcome] = {}
+        self._subjects: dict[bytes, bytes] = {}
+        self._order: deque[bytes] = deque()
+        """The request IDs, oldest first. To find the first key of a dictionary takes long after many deletions."""
+
+    def __len__(self) -> int:
+        return len(self._results)
+
+    def __contains__(self, request_id: bytes) -> bool:
+        return request_id in self._results
+
+    def get(self, request_id: bytes) -> CommandOutcome | None:
+        """The first outcome of that request; None if there is none, or if it is forgotten."""
+        return self._results.get(request_id)
+
+    def repeats(self, request_id: bytes, command: Command) -> bool:
+        """Whether the request was applied before, as far as can be told."""
+        return request_id in self._results and self._subjects.get(request_id) in (None, subject_of(command))
+
+    def as_told(self, request_id: bytes, subject: bytes, outcome: CommandOutcome) -> CommandOutcome:
+        """What a request with this subject is told, if ``outcome`` is that of its ID."""
+        first = self._subjects.get(request_id)
+        if first is None:
+            return CommandOutcome(0, UnknownOutcome("a write with this request ID was done before, but its outcome is no longer known"))
+        return outcome if first == subject else CommandOutcome(0, reused_id())
+
+    def remember(self, request_id: bytes, outcome: CommandOutcome, subject: bytes = b"") -> None:
+        """Stores the outcome of a request. A request without ID is ignored."""
+        if not request_id:
+            return
+        result = outcome.transaction
+        if result is not None and transaction_result_to_proto(result).ByteSize() > MAX_TRANSACTION_BYTES:
+            outcome = CommandOutcome(outcome.index, outcome.error)
+        if request_id not in self._results:
+            self._order.append(request_id)
+        self._results[request_id] = outcome
+        if subject:
+            self._subjects[request_id] = subject
+        if len(self._order) > self._limit:
+            oldest = self._order.popleft()
+            del self._results[oldest]
+            self._subjects.pop(oldest, None)
+
+    def capture(self) -> dict[bytes, CommandOutcome]:
+        """A copy of all outcomes, oldest first."""
+        return self._results.copy()
+
+    def capture_subjects(self) -> dict[bytes, bytes]:
+        """A copy of the known subjects, by request ID."""
+        return self._subjects.copy()
+
+    def load(self, results: Iterable[tuple[bytes, CommandOutcome]], subjects: Iterable[tuple[bytes, bytes]] = ()) -> None:
+        """Replaces all outcomes by those of a snapshot, oldest first."""
+        self._subjects = dict(subjects)
+        self._results = dict(results)
+        self._order = deque(self._results)

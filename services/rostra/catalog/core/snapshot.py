@@ -1,0 +1,245 @@
+"""A snapshot of the catalog: length-prefixed ``StateFrame`` messages in a fixed order. Equal states give equal bytes.
+
+Saving and loading go in steps of about a millisecond, so that they do not block the event loop: ``Saver`` captures the tables once and
+then yields small pieces; ``Loader`` decodes a limited number of frames in each step.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from rostra.catalog.core.frames import CONTENT, FrameReader, RecordCapture, decode_frame, encode_frame, is_in, pieces, record_of, require
+from rostra.catalog.core.restore import Staging
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.changes import Changes
+from rostra.catalog.store.record_types import RECORD_OF_FRAME
+from rostra.catalog.store.store import Store
+from rostra.catalog.store.topic_types import capture_topics
+from rostra.common.model.proto import autopilot_from_proto, autopilot_to_proto
+from rostra.common.model.proto_keys import transaction_result_from_proto, transaction_result_to_proto
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.rpc.status import detail_from_error, error_from_detail
+from rostra.errors import Conflict
+from rostra.v1 import command_pb2
+
+FORMAT_VERSION: Final = 1
+FRAMES_PER_STEP: Final = 64
+
+_STATE: Final = ("preamble", *RECORD_OF_FRAME, "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
+_ORDER: Final = (*_STATE, "staged", *CONTENT, "trailer")
+"""The frames after ``staged`` belong to an unfinished restore."""
+_STAGED: Final = _ORDER.index("staged")
+
+
+class Saver:
+    """Saves the state at the time of the constructor call. The state may change while it is encoded."""
+
+    def __init__(self, state: CatalogState) -> None:
+        self.last_index = state.applied_index
+        self.last_term = state.applied_term
+        self.time_ns = state.time_ns
+        self._floor = state.topics.floor
+        self._records = RecordCapture(state.store)
+        self._delays = state.store.keys.locks.delays()
+        self._deletions = state.store.keys.deletions.capture()
+        self._topics = capture_topics(state.store)
+        self._live, self._gone = state.topics.capture()
+        self._autopilot = state.autopilot
+        self._results = state.results.capture()
+        self._subjects = state.results.capture_subjects()
+        self._staged, self._staged_records = _capture_staging(state.staging)
+        self._staged_autopilot = state.staging.autopilot if state.staging is not None else None
+
+    def pieces(self) -> Iterator[bytes]:
+        """The bytes of the snapshot, in small pieces."""
+        return pieces(self._encoded())
+
+    def _encoded(self) -> Iterator[bytes]:
+        count = 0
+        for count, frame in enumerate(self._frames(), 1):  # noqa: B007 (the last is the sum)
+            yield encode_frame(frame)
+        yield encode_frame(command_pb2.StateFrame(trailer=command_pb2.StateTrailer(frames=count)))
+
+    def _frames(self) -> Iterator[command_pb2.StateFrame]:
+        yield command_pb2.StateFrame(
+            preamble=command_pb2.StatePreamble(
+                format_version=FORMAT_VERSION,
+                applied_index=self.last_index,
+                applied_term=self.last_term,
+                time_ns=self.time_ns,
+                forgotten_floor=self._floor,
+            )
+        )
+        yield from self._records.frames()
+        for key, until_ns in self._delays:
+            yield command_pb2.StateFrame(lock_delay=command_pb2.LockDelay(key=key, until_ns=until_ns))
+        for index, (is_prefix, key) in self._deletions:
+            yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(key=key, with_prefix=is_prefix, index=index))
+        for topic in self._topics:
+            if topic in self._live:  # else it did not change since a restore, and the floor is its index
+                yield _topic_frame(topic, self._live[topic])
+        for topic, index in self._gone.items():
+            yield _topic_frame(topic, index)
+        if self._autopilot is not None:
+            yield command_pb2.StateFrame(autopilot=autopilot_to_proto(self._autopilot))
+        for request_id, outcome in self._results.items():
+            subject = self._subjects.get(request_id, b"")
+            yield command_pb2.StateFrame(
+                result=command_pb2.RememberedResult(request_id=request_id, result=outcome_to_proto(outcome), subject=subject),
+            )
+        if self._staged is not None:
+            yield command_pb2.StateFrame(staged=self._staged)
+            yield from self._staged_records.frames()
+            if self._staged_autopilot is not None:
+                yield command_pb2.StateFrame(autopilot=autopilot_to_proto(self._staged_autopilot))
+
+
+def _topic_frame(topic: Topic, index: int) -> command_pb2.StateFrame:
+    return command_pb2.StateFrame(topic_index=command_pb2.TopicIndex(kind=topic.kind.value, name=topic.name, index=index))
+
+
+def _capture_staging(staging: Staging | None) -> tuple[command_pb2.StagedRestore | None, RecordCapture]:
+    if staging is None:
+        return None, RecordCapture(Store())
+    head = command_pb2.StagedRestore(
+        restore_id=staging.restore_id, next_number=staging.next_number, first_index=staging.first_index, time_ns=staging.time_ns
+    )
+    return head, RecordCapture(staging.store)
+
+
+def empty_state(index: int, term: int, time_ns: int) -> CatalogState:
+    """The state before the first entry of a log that begins after ``index``, because it takes the place of another log. Everything counts
+    as changed at ``index``, so that no client sees an index fall."""
+    state = CatalogState()
+    if index:
+        state.applied_index, state.applied_term, state.time_ns = index, term, time_ns
+        state.topics.load(index, ())
+        state.store.keys.deletions.add(index, b"", is_prefix=True)
+    return state
+
+
+class Loader:
+    """Rebuilds a state from the bytes of a snapshot. Raises ``Conflict`` if the snapshot is damaged, incomplete or of another version.
+
+    ``former``: the store that the new state will replace. Keys that have not changed are shared with it, so that their values are not in
+    memory twice."""
+
+    def __init__(self, former: Store | None = None) -> None:
+        self._former = Store() if former is None else former
+        self._state = CatalogState()
+        self._store = self._state.store
+        self._reader = FrameReader()
+        self._frames = 0
+        self._place = 0
+        self._floor = 0
+        self._notes: list[tuple[Topic, int]] = []
+        self._results: list[tuple[bytes, CommandOutcome]] = []
+        self._subjects: list[tuple[bytes, bytes]] = []
+        self._complete = False
+
+    def feed(self, data: bytes) -> None:
+        """Adds the next bytes."""
+        self._reader.feed(data)
+
+    def step(self) -> bool:
+        """Loads at most ``FRAMES_PER_STEP`` frames of the bytes so far. Returns whether there may be more."""
+        frames = self._reader.take(FRAMES_PER_STEP)
+        for data in frames:
+            self._load(data)
+        self._store.commit()
+        return len(frames) == FRAMES_PER_STEP
+
+    @property
+    def is_untouched(self) -> bool:
+        """Whether there were no bytes."""
+        return not self._frames and self._reader.is_empty
+
+    def finish(self) -> CatalogState:
+        """The state. Call it after all bytes are loaded."""
+        if not self._complete or not self._reader.is_empty:
+            raise Conflict("the catalog's snapshot is cut off" if not self._complete else "the catalog's snapshot has bytes after its end")
+        self._state.topics.load(self._floor, self._notes)
+        self._state.results.load(self._results, self._subjects)
+        self._state.changes = Changes(self._state.time_ns)
+        return self._state
+
+    def _load(self, data: bytes) -> None:
+        frame = decode_frame(data)
+        kind = frame.WhichOneof("content") or ""
+        place = self._place if _ORDER[self._place] == kind else _place(kind, self._place)
+        if place < 0 or self._complete or (place == 0) is not (self._frames == 0):
+            raise Conflict(f"the catalog's snapshot has a frame out of place: {kind or 'of an unknown kind'}")
+        self._place = place
+        self._take(kind, frame)
+        self._frames += 1
+
+    def _take(self, kind: str, frame: command_pb2.StateFrame) -> None:
+        match kind:
+            case "preamble":
+                self._take_preamble(frame.preamble)
+            case "topic_index":
+                note = frame.topic_index
+                require(note.kind in {kind.value for kind in TopicKind}, "a topic of an unknown kind")
+                self._notes.append((Topic(TopicKind(note.kind), note.name), note.index))
+            case "lock_delay":
+                self._store.keys.locks.set_delay(frame.lock_delay.key, frame.lock_delay.until_ns)
+            case "key_deletion":
+                removed = frame.key_deletion
+                self._store.keys.deletions.add(removed.index, removed.key, is_prefix=removed.with_prefix)
+            case "autopilot":
+                holder = self._state if self._state.staging is None else self._state.staging
+                holder.autopilot = autopilot_from_proto(frame.autopilot)
+            case "result":
+                self._results.append((frame.result.request_id, outcome_from_proto(frame.result.result)))
+                if frame.result.subject:
+                    self._subjects.append((frame.result.request_id, frame.result.subject))
+            case "staged":
+                self._take_staging(frame.staged)
+            case "trailer":
+                require(frame.trailer.frames == self._frames, f"{self._frames} frames and not {frame.trailer.frames}")
+                self._complete = True
+            case "key":
+                record = record_of(frame, is_in(self._store))
+                known = self._former.keys.get(record.key)
+                self._store.keys.load(known if known is not None and known == record.value else record.value)
+            case _:
+                record_of(frame, is_in(self._store)).put(self._store)
+
+    def _take_preamble(self, preamble: command_pb2.StatePreamble) -> None:
+        require(preamble.format_version == FORMAT_VERSION, f"format {preamble.format_version}, this version reads {FORMAT_VERSION}")
+        self._state.applied_index = preamble.applied_index
+        self._state.applied_term = preamble.applied_term
+        self._state.time_ns = preamble.time_ns
+        self._floor = preamble.forgotten_floor
+
+    def _take_staging(self, head: command_pb2.StagedRestore) -> None:
+        self._store.commit()
+        staging = self._state.staging = Staging(head.restore_id, head.first_index)
+        staging.next_number, staging.time_ns = head.next_number, head.time_ns
+        self._store = staging.store
+
+
+def _place(kind: str, after: int) -> int:
+    """The next place of this kind of frame in ``_ORDER``, from ``after`` on; -1 if there is none."""
+    return next((place for place in range(after, len(_ORDER)) if _ORDER[place] == kind and not _skips(kind, after, place)), -1)
+
+
+def _skips(kind: str, after: int, place: int) -> bool:
+    """Whether the place is after ``staged`` although no ``staged`` frame was read."""
+    return kind in CONTENT and after < _STAGED < place
+
+
+def outcome_to_proto(outcome: CommandOutcome) -> command_pb2.CommandResult:
+    error = detail_from_error(outcome.error) if outcome.error is not None else None
+    transaction = transaction_result_to_proto(outcome.transaction) if outcome.transaction is not None else None
+    return command_pb2.CommandResult(index=outcome.index, error=error, transaction=transaction)
+
+
+def outcome_from_proto(message: command_pb2.CommandResult) -> CommandOutcome:
+    return CommandOutcome(
+        message.index,
+        error_from_detail(message.error) if message.HasField("error") else None,
+        transaction_result_from_proto(message.transaction) if message.HasField("transaction") else None,
+    )

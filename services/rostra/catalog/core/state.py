@@ -1,0 +1,221 @@
+"""The catalog as a state machine. It applies the commands of the log in their order.
+
+The rule for every change to this file: **what is in the log is applied the same way by every version that can read it.** During an
+upgrade, servers of two versions apply the same entries. If one of them applied an entry differently, their catalogs would differ from
+then on, and nothing would report it. Therefore:
+
+- A new type of command needs a level, and so does a new field of a command or record. Until every server understands that level, such
+  a command is refused (``rostra.common.model.commands``, docs/design/versions.md).
+- A changed rule for existing commands belongs before the log, as in ``duplicate_ids``, not into apply.
+- The text of a refusal is part of the state, because outcomes are remembered and go into snapshots. This includes the refusals of
+  ``command_from_proto``.
+
+Two fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
+it after an upgrade. This is safe as long as it is only shown to people: no decision, comparison or size may depend on it. Therefore it is
+not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it. The
+subject of a remembered outcome (``request_ids``) is only in snapshots too. It decides who is told the outcome, never what is applied.
+
+Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
+apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions`` and
+``restore``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog.core.access_commands import begin_access, expire_tokens, remove_access, set_access
+from rostra.catalog.core.key_commands import write_key
+from rostra.catalog.core.query_commands import remove_query, set_query
+from rostra.catalog.core.registrations import deregister, register
+from rostra.catalog.core.request_ids import subject_of
+from rostra.catalog.core.restore import Staging
+from rostra.catalog.core.results import CommandOutcome, Results
+from rostra.catalog.core.session_commands import create_session, end_lost_sessions, end_session
+from rostra.catalog.core.transactions import rolled_back, run
+from rostra.catalog.store.changes import Changes
+from rostra.catalog.store.key_store import NO_KEYS, KeyChanges
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.topic_indexes import TopicIndexes
+from rostra.catalog.store.topic_types import calculated_index, exists
+from rostra.catalog.store.undo import Touched
+from rostra.common.model.access import BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
+from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.history import Place, Relation, Timeline
+from rostra.common.model.keys import KeyOperation, Transaction, TransactionResult
+from rostra.common.model.queries import RemoveQuery, SetQuery
+from rostra.common.model.sessions import CreateSession, DestroySession
+from rostra.errors import BadRequest, Conflict, RostraError
+
+NOTHING_TOUCHED: Final[Touched] = {}
+
+
+class ApplyResult(Struct, frozen=True):
+    """The effect of one log entry: its outcome, and the topic entries and keys that it added, changed or removed. ``replaced``: the whole
+    state was replaced."""
+
+    outcome: CommandOutcome
+    touched: Touched
+    keys: KeyChanges = NO_KEYS
+    replaced: bool = False
+
+
+class CatalogState:
+    """The replicated state. ``autopilot`` is None until it is first written. ``applied_index``, ``applied_term`` and ``time_ns`` are those
+    of the last entry; ``time_ns`` is the only clock. ``changes`` is not replicated, nor is ``term_before``, the term of the entry before
+    the last; 0: unknown."""
+
+    def __init__(self) -> None:
+        self.store = Store()
+        self.results = Results()
+        self.topics = self._new_topics()
+        self.autopilot: AutopilotConfiguration | None = None
+        self.staging: Staging | None = None
+        self.changes = Changes()
+        self.applied_index = 0
+        self.applied_term = 0
+        self.time_ns = 0
+        self.term_before = 0
+        self._timeline = Timeline()
+
+    @property
+    def place(self) -> Place:
+        """The last entry."""
+        return Place(self.applied_index, self.time_ns + self.applied_term)
+
+    def relation(self, place: Place) -> Relation:
+        """What a place is to the log that this state was made of."""
+        return self._timeline.relation(place, self.place)
+
+    def apply(self, index: int, term: int, time_ns: int, command: Command, request_id: bytes = b"") -> ApplyResult:
+        """Applies the command of the next log entry. If the request ID was applied before, returns the first outcome and changes
+        nothing."""
+        self.skip(index, term, time_ns)
+        outcome = self.results.get(request_id) if request_id else None
+        if outcome is not None:
+            return ApplyResult(outcome, NOTHING_TOUCHED)
+        if isinstance(command, RestorePart):
+            return self._restore(command, request_id)
+        result: TransactionResult | None = None
+        try:
+            if isinstance(command, Transaction):
+                result = run(self.store, Moment(index, self.time_ns), command)
+                if result.errors:
+                    raise rolled_back(result)
+            else:
+                self._do(command, Moment(index, self.time_ns))
+        except RostraError as error:
+            self.store.rollback()
+            outcome, touched, keys = CommandOutcome(index, error, result), NOTHING_TOUCHED, NO_KEYS
+        else:
+            if self.store.effects:
+                self.changes.add(index, self.time_ns, self.store.effects)
+            keys, touched = self.store.keys.commit(index), self.store.commit()
+            if keys is not NO_KEYS:
+                self.changes.add_keys(index, self.time_ns, keys)
+            outcome = CommandOutcome(index, None, result)
+            if touched:
+                self.topics.changed(index, touched)
+        if request_id:
+            self.results.remember(request_id, outcome, subject_of(command))
+        return ApplyResult(outcome, touched, keys)
+
+    def refuse(self, index: int, term: int, time_ns: int, error: RostraError, request_id: bytes = b"") -> ApplyResult:
+        """Records ``error`` as the outcome of the next log entry, whose command is invalid."""
+        self.skip(index, term, time_ns)
+        outcome = self.results.get(request_id) or CommandOutcome(index, error)
+        self.results.remember(request_id, outcome)
+        return ApplyResult(outcome, NOTHING_TOUCHED)
+
+    def skip(self, index: int, term: int, time_ns: int) -> None:
+        """Advances past the next log entry without a command."""
+        assert index == self.applied_index + 1, f"entry {index} after {self.applied_index}"
+        self._timeline.add(self.time_ns + self.applied_term)
+        self.term_before = self.applied_term
+        self.applied_index, self.applied_term, self.time_ns = index, term, max(time_ns, self.time_ns)
+        self.store.keys.locks.expire(self.time_ns)
+        if self.staging is not None and self.staging.is_over(self.time_ns):
+            self.staging = None
+
+    def _new_topics(self) -> TopicIndexes:
+        return TopicIndexes(lambda topic: exists(self.store, topic), calculate=lambda topic: calculated_index(self.store, topic))
+
+    def _restore(self, part: RestorePart, request_id: bytes) -> ApplyResult:
+        """Adds one part of a restore to the staged state. The last part replaces the whole state by the staged one."""
+        index = self.applied_index
+        if part.number == 0:
+            self.staging = Staging(part.restore_id, index)
+        outcome, keys, replaced = CommandOutcome(index), NO_KEYS, False
+        try:
+            if self.staging is None:
+                raise Conflict("the restore was given up: it took too long, or was refused before")
+            self.staging.add(part, Moment(index, self.time_ns), self.store)
+            if part.last:
+                old, self.store = self.store, self.staging.finish(Moment(index, self.time_ns), self.store)
+                keys = KeyChanges(removed=((b"", old.keys.detach()),))
+                if self.staging.autopilot is not None:
+                    self._set_autopilot(self.staging.autopilot)
+                self.topics = self._new_topics()
+                self.topics.load(index, ())
+                self.staging, self.changes, replaced = None, Changes(self.time_ns), True
+        except RostraError as error:
+            outcome = CommandOutcome(index, error)
+            if self.staging is not None and self.staging.restore_id == part.restore_id:
+                self.staging = None
+        self.results.remember(request_id, outcome, subject_of(part))
+        return ApplyResult(outcome, NOTHING_TOUCHED, keys, replaced)
+
+    # --- commands ---
+
+    def _do(self, command: Command, moment: Moment) -> None:
+        match command:
+            case Registration():
+                register(self.store, moment, command)
+            case Deregistration():
+                deregister(self.store, command)
+            case CommandGroup():
+                for part in command.commands:
+                    self._do(part, moment)
+            case AutopilotChange():
+                self._change_autopilot(command)
+            case CoordinateUpdate():
+                if (key := fold(command.node)) in self.store.nodes:
+                    self.store.set_coordinate(key, command.coordinate)
+            case KeyOperation():
+                write_key(self.store, moment, command)
+            case CreateSession(session):
+                create_session(self.store, moment, session)
+            case DestroySession(session_id):
+                end_session(self.store, moment, session_id)
+            case SetAccess():
+                set_access(self.store, moment, command)
+            case RemoveAccess(kind, record_id):
+                remove_access(self.store, kind, record_id)
+            case BeginAccess():
+                begin_access(self.store, moment, command)
+            case ExpireTokens():
+                expire_tokens(self.store, moment)
+            case SetQuery():
+                set_query(self.store, moment, command)
+            case RemoveQuery(query_id):
+                remove_query(self.store, query_id)
+            case RestorePart() | Transaction():
+                raise BadRequest("a restore is no part of a group", field="command.group")
+        end_lost_sessions(self.store, moment)
+
+    def _change_autopilot(self, change: AutopilotChange) -> None:
+        """Replaces the configuration. The only possible refusal comes before the change, so no rollback is needed."""
+        old = self.autopilot
+        if change.only_at_index is not None and change.only_at_index != (old.modify_index if old is not None else 0):
+            raise Conflict("the autopilot configuration was written meanwhile")
+        self._set_autopilot(change.configuration)
+
+    def _set_autopilot(self, configuration: AutopilotConfiguration) -> None:
+        created = self.applied_index if self.autopilot is None else self.autopilot.create_index
+        self.autopilot = replace(configuration, create_index=created, modify_index=self.applied_index)

@@ -1,0 +1,200 @@
+"""Applies transactions. This is part of the state machine, so the rule at the top of ``state`` holds here too.
+
+The operations run in order, and each sees the effect of the earlier ones. A failed operation does not end the run, so that every failure is
+reported; the caller then undoes everything. The texts are those of Consul 1.8.7.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final, TypeAlias
+
+from msgspec.structs import replace
+
+from rostra.catalog.core.key_commands import shown, write_key
+from rostra.catalog.core.registrations import deregister, register_check, register_node, register_service
+from rostra.catalog.core.session_commands import end_lost_sessions
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.sorted_records import end_of_prefix
+from rostra.catalog.store.store import Store, fold, without_coordinate
+from rostra.common.model.catalog import Check, Deregistration, Node, Service
+from rostra.common.model.keys import (
+    CatalogVerb,
+    CheckOperation,
+    KeyOperation,
+    KeyValue,
+    KeyVerb,
+    NodeOperation,
+    Operation,
+    OperationError,
+    ServiceOperation,
+    Transaction,
+    TransactionResult,
+)
+from rostra.errors import BadRequest, Conflict, NotFound, RostraError
+
+MAX_RESULT_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of keys and values in a result. A message has at most 4 MiB, and one value may come on top."""
+KEY_OVERHEAD: Final = 64
+"""What a key counts besides its bytes."""
+
+Record: TypeAlias = KeyValue | Node | Service | Check
+
+
+def run(store: Store, moment: Moment, transaction: Transaction) -> TransactionResult:
+    """Runs all operations. If the result has errors, the caller must undo the changes."""
+    results: list[Record] = []
+    errors: list[OperationError] = []
+    room = _Room()
+    for number, operation in enumerate(transaction.operations):
+        try:
+            found = _run_one(store, moment, operation, room)
+            end_lost_sessions(store, moment)
+        except RostraError as error:
+            errors.append(OperationError(number, str(error)))
+        else:
+            results += found
+    return TransactionResult(errors=tuple(errors)) if errors else TransactionResult(tuple(results))
+
+
+def rolled_back(result: TransactionResult) -> Conflict:
+    """The error of a transaction whose result has errors."""
+    return Conflict(f"the transaction was rolled back: {result.errors[0].message}")
+
+
+class _Room:
+    """The bytes that are left in the result."""
+
+    def __init__(self) -> None:
+        self._left = MAX_RESULT_BYTES
+
+    def take(self, record: KeyValue) -> KeyValue:
+        """Returns the record if there is room for it; else raises ``BadRequest``."""
+        if self._left < 0:
+            raise BadRequest(f"the results take more than {MAX_RESULT_BYTES} bytes")
+        self._left -= len(record.key) + len(record.value) + KEY_OVERHEAD
+        return record
+
+
+def _run_one(store: Store, moment: Moment, operation: Operation, room: _Room) -> Sequence[Record]:
+    match operation:
+        case KeyOperation():
+            if operation.verb.writes:
+                written = write_key(store, moment, operation)
+                return () if written is None else (room.take(_without_value(written)),)
+            return [room.take(record) for record in _read_key(store, operation)]
+        case NodeOperation(verb, node):
+            return _run_node(store, moment.index, verb, node)
+        case ServiceOperation(verb, node_name, service):
+            return _run_service(store, moment.index, verb, node_name, service)
+        case CheckOperation(verb, check):
+            return _run_check(store, moment, verb, check)
+
+
+# --- keys ---
+
+
+def _read_key(store: Store, operation: KeyOperation) -> Iterable[KeyValue]:
+    key, verb = operation.key, operation.verb
+    if verb is KeyVerb.GET_TREE:
+        return (record for part in store.keys.below(key).parts(key, end_of_prefix(key)) for record in part)
+    if not key:
+        raise BadRequest("Must provide key", field="key")
+    record = store.keys.get(key)
+    match verb:
+        case KeyVerb.CHECK_NOT_EXISTS:
+            if record is not None:
+                raise Conflict(f'key "{shown(key)}" exists')
+            return ()
+        case KeyVerb.GET_OR_EMPTY:
+            return (record or KeyValue(key),)
+        case KeyVerb.GET:
+            if record is None:
+                raise NotFound(f'key "{shown(key)}" doesn\'t exist')
+            return (record,)
+        case KeyVerb.CHECK_INDEX:
+            if record is None:
+                raise NotFound(f'failed to check index, key "{shown(key)}" doesn\'t exist')
+            if record.modify_index != operation.index:
+                found = f"current modify index {record.modify_index} != {operation.index}"
+                raise Conflict(f'failed index check for key "{shown(key)}", {found}')
+        case _:
+            if record is None:
+                raise NotFound(f'failed to check session, key "{shown(key)}" doesn\'t exist')
+            if record.session != fold(operation.session):
+                found = f'current session "{record.session}" != "{operation.session}"'
+                raise Conflict(f'failed session check for key "{shown(key)}", {found}')
+    return (_without_value(record),)
+
+
+def _without_value(record: KeyValue) -> KeyValue:
+    return replace(record, value=b"") if record.value else record
+
+
+# --- the catalog ---
+
+
+def _run_node(store: Store, index: int, verb: CatalogVerb, node: Node) -> Sequence[Node]:
+    if not node.name and not node.id:
+        raise BadRequest("Must provide node", field="Node")
+    old = without_coordinate(store.node_with_id(node.id)) if node.id else store.node(fold(node.name))
+    if _must_write(verb, old, node, f'node "{node.name or node.id}"'):
+        register_node(store, index, node)
+        old = store.node(fold(node.name))
+    elif verb is not CatalogVerb.GET:
+        if old is not None:
+            deregister(store, Deregistration(old.name))
+        return ()
+    assert old is not None, "an existing node"
+    return (old,)
+
+
+def _run_service(store: Store, index: int, verb: CatalogVerb, node: str, service: Service) -> Sequence[Service]:
+    key = fold(node), fold(service.id)
+    old = store.services.get(key)
+    if _must_write(verb, old, service, f'service "{service.id}" on node "{node}"'):
+        _require_node(store, node)
+        register_service(store, index, key[0], service)
+        old = store.services.get(key)
+    elif verb is not CatalogVerb.GET:
+        if old is not None:
+            deregister(store, Deregistration(node, service_id=service.id))
+        return ()
+    assert old is not None, "an existing service"
+    return (old,)
+
+
+def _run_check(store: Store, moment: Moment, verb: CatalogVerb, check: Check) -> Sequence[Check]:
+    key = fold(check.node), fold(check.check_id)
+    old = store.checks.get(key)
+    if _must_write(verb, old, check, f'check "{check.check_id}" on node "{check.node}"'):
+        node = _require_node(store, check.node)
+        register_check(store, moment, key[0], node.name, replace(check, node=node.name))
+        old = store.checks.get(key)
+    elif verb is not CatalogVerb.GET:
+        if old is not None:
+            deregister(store, Deregistration(check.node, check_id=check.check_id))
+        return ()
+    assert old is not None, "an existing check"
+    return (old,)
+
+
+def _must_write(verb: CatalogVerb, old: Node | Service | Check | None, new: Node | Service | Check, what: str) -> bool:
+    """Checks the condition of the verb. Returns whether the record is to be written."""
+    index = 0 if old is None else old.modify_index
+    match verb:
+        case CatalogVerb.GET if old is None:
+            raise NotFound(f"{what} doesn't exist")
+        case CatalogVerb.CAS if index != new.modify_index:
+            raise Conflict(f"failed to set {what}, index is stale")
+        case CatalogVerb.DELETE_CAS if old is not None and index != new.modify_index:
+            raise Conflict(f"failed to delete {what}, index is stale")
+        case _:
+            return verb in (CatalogVerb.SET, CatalogVerb.CAS)
+
+
+def _require_node(store: Store, name: str) -> Node:
+    node = store.nodes.get(fold(name))
+    if node is None:
+        raise BadRequest("Missing node registration", field="Node")
+    return node

@@ -1,0 +1,6 @@
+"""Nodes, services and checks for clients.
+
+``servicer``               CatalogService: one call for each read or write
+``reads``                  the answers to single reads; pure
+``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure
+"""

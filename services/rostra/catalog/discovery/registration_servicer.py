@@ -1,0 +1,117 @@
+"""RegistrationService: keeps programs without an agent in the catalog while they report. Converts between proto and domain types.
+
+A server remembers nothing about a program. Each message of the program renews its session on the leader, so the program can continue at any
+server after a break. Between two messages no task and no timer works for it here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any, Final
+
+from grpc import aio
+from msgspec.structs import replace
+
+from rostra.catalog.discovery.programs import DEFAULT_GRACE_S, is_unchanged, program_registration, program_session, report_interval_s
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.store.store import fold
+from rostra.common.model.catalog import Registration
+from rostra.common.model.changes import CommandGroup
+from rostra.common.model.proto import registration_from_proto
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.role_clients.streams import milliseconds
+from rostra.common.telemetry.dns_names import warn_about_dns_names
+from rostra.errors import BadRequest, Conflict
+from rostra.v1 import common_pb2, registration_pb2, registration_pb2_grpc
+
+Renew = Callable[[str], Awaitable[None]]
+"""Renews a session on the leader."""
+_HEADER: Final = common_pb2.RequestHeader()
+"""The writes of a stream have no request ID of the client: a repeated message has the same effect."""
+
+
+class RegistrationServicer(registration_pb2_grpc.RegistrationServiceServicer):
+    """Serves RegistrationService."""
+
+    def __init__(self, parts: CatalogParts, renew: Renew) -> None:
+        self._datacenters = parts.datacenters
+        self._driver = parts.driver
+        self._writes = ClientWrites(parts)
+        self._renew = renew
+
+    async def RegisterProgram(
+        self, requests: AsyncIterator[registration_pb2.RegisterProgramRequest], context: Any
+    ) -> AsyncIterator[registration_pb2.RegisterProgramResponse]:
+        requests = aiter(requests)
+        request = await anext(requests, None)
+        if request is None:
+            return
+        if self._datacenters.is_remote(request.header.datacenter):
+            async with aclosing(self._datacenters.forward_stream(_register, request.header.datacenter, request, requests)) as answers:
+                async for answer in answers:
+                    yield answer
+            return
+        if not request.HasField("registration"):
+            raise BadRequest("the first message must have the registration", field="registration")
+        program = _Program(self._driver, self._writes, self._renew, request.grace_ms / 1000 or DEFAULT_GRACE_S)
+        while request is not None:
+            if request.HasField("registration"):
+                program.change(registration_from_proto(request.registration))
+            index = await (program.leave() if request.leaves else program.keep())
+            yield registration_pb2.RegisterProgramResponse(index=index, next_within_ms=milliseconds(program.interval_s))
+            # The end of the stream without ``leaves`` is a break: the program may already continue at another server.
+            request = None if request.leaves else await anext(requests, None)
+
+
+class _Program:
+    """The program at the other end of a stream."""
+
+    def __init__(self, driver: CatalogDriver, writes: ClientWrites, renew: Renew, grace_s: float) -> None:
+        self._driver = driver
+        self._writes = writes
+        self._renew = renew
+        self._grace_s = grace_s
+        self._registration: Registration | None = None
+        self._index = 0
+        """The log index at which the catalog had the registration; 0: it must be written."""
+        self.interval_s = report_interval_s(grace_s)
+
+    def change(self, asked: Registration) -> None:
+        """Replaces the registration. ``keep`` writes it."""
+        if self._registration is None:
+            warn_about_dns_names(asked.service)
+        self._registration, self._index = program_registration(asked, self._registration), 0
+
+    async def keep(self) -> int:
+        """Begins the session with the registration, or renews it and writes what has changed. Returns the index at which the catalog has
+        it. Raises ``NotFound`` if the session has just ended: the program must connect again."""
+        registration, session = self._records
+        begin = CommandGroup((registration, CreateSession(session)))
+        await self._writes.check(begin, _HEADER)
+        if fold(session.id) not in self._driver.state.store.sessions:
+            try:
+                self._index = await self._writes.write(begin, _HEADER)
+                return self._index
+            except Conflict:  # another node has the name, or this catalog was behind and has the session only now
+                if fold(session.id) not in self._driver.state.store.sessions:
+                    raise
+        await self._renew(session.id)
+        if not is_unchanged(self._driver.state.store, registration, self._index):
+            self._index = await self._writes.write(replace(registration, session=session.id), _HEADER)
+        return self._index
+
+    async def leave(self) -> int:
+        """Removes the program."""
+        return await self._writes.write(DestroySession(self._records[1].id), _HEADER)
+
+    @property
+    def _records(self) -> tuple[Registration, Session]:
+        assert self._registration is not None, "the first message has the registration"
+        return self._registration, program_session(self._registration, self._grace_s)
+
+
+def _register(channel: aio.Channel) -> Any:
+    return registration_pb2_grpc.RegistrationServiceStub(channel).RegisterProgram

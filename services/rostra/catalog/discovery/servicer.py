@@ -1,0 +1,322 @@
+"""CatalogService: single reads and writes. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, TypeVar
+
+from rostra.catalog.cluster.autopilot_client import AutopilotClient
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.discovery import reads as queries
+from rostra.catalog.serving.agreement import ServerAgreement
+from rostra.catalog.serving.audit import Change
+from rostra.catalog.serving.audit_log import Recording
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.store.store import fold
+from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.operations import GossipOperation
+from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
+from rostra.common.filters.events import check_event
+from rostra.common.model.catalog import Service, ServiceInstance, ServiceSummary
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.events import encode_event
+from rostra.common.model.plain import plain_registration
+from rostra.common.model.proto import (
+    autopilot_change_from_proto,
+    autopilot_state_to_proto,
+    check_to_proto,
+    coordinate_update_from_proto,
+    coordinates_to_proto,
+    deregistration_from_proto,
+    event_from_proto,
+    instance_to_proto,
+    node_to_proto,
+    registration_from_proto,
+    service_to_proto,
+    status_from_proto,
+    summary_to_proto,
+)
+from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
+from rostra.common.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.time_slices import begin_request, in_slices
+from rostra.common.telemetry.dns_names import warn_about_dns_names
+from rostra.errors import BadRequest, Unsupported
+from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2
+from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+
+MAX_ANSWER_BYTES: Final = (1 << 20) - 1024
+"""A message has at most 1 MiB. Clients that need more use CatalogStreamService.Watch."""
+
+MAX_MEMBER_CHARACTERS: Final = 1024
+_OF_KEYS: Final = {
+    GossipOperation.INSTALL_KEY: Change("install", "gossip key"),
+    GossipOperation.USE_KEY: Change("use", "gossip key"),
+    GossipOperation.REMOVE_KEY: Change("remove", "gossip key"),
+}
+
+Record = TypeVar("Record")
+
+
+class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
+    """Serves CatalogService."""
+
+    def __init__(
+        self,
+        parts: CatalogParts,
+        autopilot: AutopilotClient,
+        consensus: ConsensusClient,
+        gossip: GossipClient,
+        agreement: ServerAgreement | None = None,
+    ) -> None:
+        self._agreement = agreement
+        self._leadership = parts.leadership
+        self.datacenters = parts.datacenters
+        self._consensus = consensus
+        self._gossip = gossip
+        self._autopilot = autopilot
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = ClientWrites(parts)
+        self._audit = parts.audit
+        self._schemas = schemas_of(parts.datacenters.own)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def Register(self, request: catalog_pb2.RegisterRequest, context: Any) -> catalog_pb2.RegisterResponse:
+        registration = plain_registration(registration_from_proto(request.registration))
+        index = await self._writes.write(registration, request.header)
+        warn_about_dns_names(registration.service)
+        return catalog_pb2.RegisterResponse(index=index)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def Deregister(self, request: catalog_pb2.DeregisterRequest, context: Any) -> catalog_pb2.DeregisterResponse:
+        index = await self._writes.write(deregistration_from_proto(request.deregistration), request.header)
+        return catalog_pb2.DeregisterResponse(index=index)
+
+    async def ListDatacenters(self, request: catalog_pb2.ListDatacentersRequest, context: Any) -> catalog_pb2.ListDatacentersResponse:
+        found = await self.datacenters.list()
+        known = [catalog_pb2.Datacenter(name=each.name, servers=each.servers) for each in found]
+        return catalog_pb2.ListDatacentersResponse(datacenters=[each.name for each in found], known=known)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def GetAutopilot(self, request: catalog_pb2.GetAutopilotRequest, context: Any) -> catalog_pb2.GetAutopilotResponse:
+        (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.READ)
+        return autopilot_state_to_proto(await self._autopilot.state())
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def SetAutopilot(self, request: catalog_pb2.SetAutopilotRequest, context: Any) -> catalog_pb2.SetAutopilotResponse:
+        index = await self._writes.write(autopilot_change_from_proto(request.change), request.header)
+        return catalog_pb2.SetAutopilotResponse(index=index)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def GetServers(self, request: catalog_pb2.GetServersRequest, context: Any) -> catalog_pb2.GetServersResponse:
+        consistency = Consistency.DEFAULT if request.from_leader else Consistency.STALE
+        (await self._reads.caller(request.header, consistency)).require(Resource.OPERATOR, Level.READ)
+        found = await self._consensus.get_configuration(from_leader=request.from_leader)
+        return catalog_pb2.GetServersResponse(servers=configuration_to_proto(found))
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def RemoveServer(self, request: catalog_pb2.RemoveServerRequest, context: Any) -> catalog_pb2.RemoveServerResponse:
+        with self._audit.record(Change("remove", "server", id=request.id.node_id), request.header.request_id) as recording:
+            (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.WRITE)
+            if not request.id.node_id:
+                raise BadRequest("Missing node ID", field="id.node_id")
+            index = await self._consensus.remove(RaftMember(request.id.node_id, request.id.store_id, "", "", voter=False))
+            recording.outcome = CommandOutcome(index)
+        return catalog_pb2.RemoveServerResponse(index=index)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def HandOverLeadership(
+        self, request: catalog_pb2.HandOverLeadershipRequest, context: Any
+    ) -> catalog_pb2.HandOverLeadershipResponse:
+        with self._audit.record(Change("transfer", "leadership", id=request.node_id), request.header.request_id) as recording:
+            (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.WRITE)
+            leader = await self._consensus.transfer_leadership(request.node_id)
+            recording.outcome = CommandOutcome(self._state.applied_index)
+        return catalog_pb2.HandOverLeadershipResponse(leader=leader)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def AuthorizeOperation(
+        self, request: catalog_pb2.AuthorizeOperationRequest, context: Any
+    ) -> catalog_pb2.AuthorizeOperationResponse:
+        operation = _operation(request)
+        if self._agreement is not None:  # the state of a catalog that has just started does not show yet whether the cluster has tokens
+            await self._agreement.wait_until_asked(min(timeout_s(request.header) or HOLD_S, HOLD_S))
+        consistency = Consistency.DEFAULT if self._leadership.current.leader else Consistency.STALE
+        change = Change("force-leave", "member", request.member) if operation is GossipOperation.FORCE_LEAVE else _OF_KEYS.get(operation)
+        with Recording() if change is None else self._audit.record(change, request.header.request_id) as recording:
+            (await self._reads.caller(request.header, consistency)).require(*operation.right)
+            recording.outcome = CommandOutcome(0)
+        return catalog_pb2.AuthorizeOperationResponse()
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def UpdateCoordinate(self, request: catalog_pb2.UpdateCoordinateRequest, context: Any) -> catalog_pb2.UpdateCoordinateResponse:
+        index = await self._writes.write(coordinate_update_from_proto(request.update), request.header)
+        return catalog_pb2.UpdateCoordinateResponse(index=index)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListNodeCoordinates(
+        self, request: catalog_pb2.ListNodeCoordinatesRequest, context: Any
+    ) -> catalog_pb2.ListNodeCoordinatesResponse:
+        caller = await self._reads.caller(request.header, Consistency.STALE)
+        told = {node.name: node.coordinate for node in self._state.store.nodes if node.coordinate is not None}
+        coordinates = told if request.told_only else {**told, **await self.datacenters.node_coordinates()}
+        visible = {node: coordinate for node, coordinate in coordinates.items() if sees_node(caller, node)}
+        return catalog_pb2.ListNodeCoordinatesResponse(coordinates=coordinates_to_proto(visible))
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def FireEvent(self, request: catalog_pb2.FireEventRequest, context: Any) -> catalog_pb2.FireEventResponse:
+        event = event_from_proto(request.event)
+        check_event(event)
+        with self._audit.record(Change("fire", "event", event.name), request.header.request_id) as recording:
+            (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.EVENT, Level.WRITE, event.name)
+            ltime = await self._gossip.send_user_event(*encode_event(event))
+            recording.outcome = CommandOutcome(self._state.applied_index)
+        return catalog_pb2.FireEventResponse(ltime=ltime)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListNodes(self, request: catalog_pb2.ListNodesRequest, context: Any) -> catalog_pb2.ListNodesResponse:
+        wanted = _wanted(request.options, self._schemas.node)
+        meta, caller = await self._read(request.header, request.options, lambda: (NODES,))
+        found = queries.nodes(self._state.store, request.node_meta)
+        return catalog_pb2.ListNodesResponse(
+            nodes=await _messages(found, node_to_proto, lambda node: sees_node(caller, node.name), wanted), meta=meta
+        )
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListServices(self, request: catalog_pb2.ListServicesRequest, context: Any) -> catalog_pb2.ListServicesResponse:
+        wanted = _wanted(request.options, SUMMARY)
+        topics = (SERVICES, NODES) if request.node_meta else (SERVICES,)
+        meta, caller = await self._read(request.header, request.options, lambda: topics)
+        found = queries.services(self._state.store, request.node_meta, lambda node: sees_node(caller, node.name))
+
+        def sees(summary: ServiceSummary) -> bool:
+            return caller.allows(Resource.SERVICE, Level.READ, summary.name)
+
+        return catalog_pb2.ListServicesResponse(services=await _messages(found, summary_to_proto, sees, wanted), meta=meta)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListServiceInstances(
+        self, request: catalog_pb2.ListServiceInstancesRequest, context: Any
+    ) -> catalog_pb2.ListServiceInstancesResponse:
+        if not request.service:
+            raise BadRequest("Missing service name", field="service")
+        wanted = _wanted(request.options, self._schemas.instance)
+        meta, caller = await self._read(request.header, request.options, lambda: (Topic(TopicKind.SERVICE, fold(request.service)),))
+        found = queries.instances(
+            self._state.store,
+            request.service,
+            tags=request.tags,
+            node_meta=request.node_meta,
+            passing_only=request.passing_only,
+        )
+
+        def sees(instance: ServiceInstance) -> bool:
+            return sees_service(caller, instance.node.name, instance.service.name)
+
+        instances = await _messages(found, instance_to_proto, sees, wanted)
+        return catalog_pb2.ListServiceInstancesResponse(instances=instances, meta=meta)
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListNodeServices(self, request: catalog_pb2.ListNodeServicesRequest, context: Any) -> catalog_pb2.ListNodeServicesResponse:
+        if not request.node:
+            raise BadRequest("Missing node name", field="node")
+        wanted = _wanted(request.options, SERVICE)
+
+        def topics() -> Sequence[Topic]:
+            node = queries.find_node(self._state.store, request.node)
+            return (Topic(TopicKind.NODE, fold(request.node if node is None else node.name)),)
+
+        meta, caller = await self._read(request.header, request.options, topics)
+        store = self._state.store
+        node = queries.find_node(store, request.node)
+        if node is None or not sees_node(caller, node.name):
+            return catalog_pb2.ListNodeServicesResponse(meta=meta)
+        services, checks = store.services_on(fold(node.name)), store.checks_on(fold(node.name))
+
+        def sees(service: Service) -> bool:
+            return caller.allows(Resource.SERVICE, Level.READ, service.name)
+
+        return catalog_pb2.ListNodeServicesResponse(
+            node=node_to_proto(node),
+            services=await _messages(services, service_to_proto, sees, wanted),
+            checks=await _messages(checks, check_to_proto, lambda check: sees_check(caller, check)),
+            meta=meta,
+        )
+
+    @in_any_datacenter(CatalogServiceStub)
+    async def ListChecks(self, request: catalog_pb2.ListChecksRequest, context: Any) -> catalog_pb2.ListChecksResponse:
+        wanted = _wanted(request.options, CHECK)
+        match request.WhichOneof("scope"):
+            case "node":
+                topics: Sequence[Topic] = (Topic(TopicKind.NODE, fold(request.node)),)
+            case "service":
+                topics = (Topic(TopicKind.SERVICE, fold(request.service)),)
+            case "state":
+                name = status_from_proto(request.state).value if request.state else "any"
+                topics = (Topic(TopicKind.CHECKS, name), *((NODES,) if request.node_meta else ()))
+            case _:
+                raise BadRequest("a node, a service or a state is required", field="scope")
+        meta, caller = await self._read(request.header, request.options, lambda: topics)
+        store, name = self._state.store, topics[0].name
+        if topics[0].kind is TopicKind.SERVICE:
+            found = queries.checks_of_service(store, name, request.node_meta)
+        elif topics[0].kind is TopicKind.CHECKS:
+            found = queries.checks_in_state(store, name, request.node_meta)
+        else:
+            node = store.nodes.get(name)
+            found = queries.checks_of_node(store, name) if node is not None and queries.has_meta(node, request.node_meta) else []
+        checks = await _messages(found, check_to_proto, lambda check: sees_check(caller, check), wanted)
+        return catalog_pb2.ListChecksResponse(checks=checks, meta=meta)
+
+    @property
+    def _state(self) -> CatalogState:
+        return self._driver.state
+
+    async def _read(
+        self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Callable[[], Sequence[Topic]]
+    ) -> tuple[common_pb2.ReadMeta, Caller]:
+        """Waits until the state is fresh enough and, for a blocking query, has changed. Returns the freshness of the answer, and who the
+        request acts for. The method must read the state before its next await, so that the answer is not older than it says."""
+        meta = await self._reads.wait_for_change(options, timeout_s(header), topics, lambda: queries.last_change(self._state, topics()))
+        return meta, await self._access.caller()
+
+
+def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperation:
+    if len(request.member) > MAX_MEMBER_CHARACTERS:
+        raise BadRequest(f"the name of a member has at most {MAX_MEMBER_CHARACTERS} characters", field="member")
+    try:
+        return GossipOperation(request.operation)
+    except ValueError:
+        raise BadRequest(f"operation {request.operation} is not one that this version knows", field="operation") from None
+
+
+def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:
+    """The compiled filter expression; None if the caller wants all records. Raises ``BadRequest`` for an invalid expression."""
+    return compile_filter(options.filter, schema) if options.filter else None
+
+
+async def _messages(
+    records: Iterable[Record], convert: Callable[[Record], Any], sees: Callable[[Record], bool], wanted: Predicate | None = None
+) -> list[Any]:
+    """Converts the wanted records to messages, in slices. Records are immutable, so the state may change between two slices. ``sees`` comes
+    before ``wanted``, or a filter expression could tell what hidden records have."""
+    messages: list[Any] = []
+    size = 0
+    async for record in in_slices(list(records), await begin_request()):
+        if not sees(record) or (wanted is not None and not wanted(record)):
+            continue
+        message = convert(record)
+        size += message.ByteSize() + 4
+        if size > MAX_ANSWER_BYTES:
+            raise Unsupported(f"the answer takes more than {MAX_ANSWER_BYTES} bytes: narrow it, or use CatalogStreamService.Watch")
+        messages.append(message)
+    return messages

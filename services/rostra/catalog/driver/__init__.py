@@ -1,0 +1,11 @@
+"""The asyncio shell of the state machine: the way of a command to the log and back.
+
+``duplicate_ids``   refuses a registration that takes the node ID of a living node, before it is in the log
+``command_writer``  proposes commands to consensus, and answers them when this catalog has applied them
+``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys
+``replaced_log``    before each new attachment: whether consensus still has the log that the state was made of
+``handover``        reports the applied index to consensus, and sends it snapshots
+``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys`` and ``key_publisher``
+``read_rounds``     waits until the state is as fresh as a read demands
+``leadership``      the current leader, as consensus reports it
+"""

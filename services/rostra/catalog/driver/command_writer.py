@@ -1,0 +1,442 @@
+"""Proposes commands to consensus, and answers them when this catalog has applied them (docs/architecture.md, "A write").
+
+A write is complete when the driver applies an entry with its request ID, whatever happened to the stream that carried the proposal. So
+after a broken stream or an unknown outcome the write is proposed again under the same ID, and it is applied at most once. A write that is
+neither applied nor definitely refused before its deadline ends with ``UnknownOutcome``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import secrets
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from rostra.catalog.core.request_ids import subject_of
+from rostra.catalog.core.results import CommandOutcome, Results, reused_id
+from rostra.catalog.driver.read_rounds import NO_CONSENSUS
+from rostra.common.model.changes import Command
+from rostra.common.model.commands import EncodedCommand, check_command, encode_command
+from rostra.common.model.consensus import Committed
+from rostra.common.model.key_rules import find_errors
+from rostra.common.model.keys import Transaction, TransactionResult
+from rostra.common.role_clients.consensus import ConsensusClient, Proposal, ProposalResult, ProposeStream
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.views.reader import Outcome
+from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, NotServed, RostraError, UnknownOutcome
+
+MAX_PENDING: Final = 8192
+"""Most pending writes. A further one is refused as ``Busy``."""
+MAX_COMMAND_BYTES: Final = (1 << 20) - 16 * 1024
+"""Largest encoded command. A message has at most 1 MiB, and this leaves room for the fields around the command."""
+MAX_BATCH: Final = 512
+MAX_BATCH_BYTES: Final = 512 * 1024
+MAX_BYTES_AT_ONCE: Final = 8 * 1024
+"""Batches that are committed at once are smaller, because nothing else runs while they are applied."""
+REQUEST_ID_BYTES: Final = 16
+GRACE_S: Final = 0.2
+"""Extra time after the deadline. Consensus may still say that the write was not done, which is better than an unknown outcome."""
+TRY_AGAIN_S: Final = 0.02
+"""Pause before a proposal is repeated that no leader accepted."""
+
+
+Tell = Callable[[CommandOutcome], None]
+"""Receives the outcome of a write. Its index is 0 if the write was not applied. Must not start another write within the call."""
+
+
+class Waiter:
+    """One caller that waits for a write. Several callers may wait for the same request ID."""
+
+    __slots__ = ("tell", "write")
+
+    def __init__(self, write: _Write, tell: Tell) -> None:
+        self.write = write
+        self.tell = tell
+
+
+class _Write:
+    """A pending write. ``uncertain``: a proposal may be in the log, but is not applied here yet. ``is_named``: the caller chose the
+    request ID, so another request may have it too."""
+
+    __slots__ = ("deadline", "encoded", "is_named", "only_in_term", "request_id", "sent", "sequence", "uncertain", "waiters")
+
+    def __init__(self, encoded: EncodedCommand, deadline: float, only_in_term: int, is_named: bool) -> None:
+        self.request_id = encoded.request_id
+        self.is_named = is_named
+        self.encoded = encoded
+        self.deadline = deadline
+        self.only_in_term = only_in_term
+        self.sequence = 0
+        self.sent = False
+        self.uncertain = False
+        self.waiters: dict[Waiter, None] = {}
+
+
+class CommandWriter:
+    """The pending writes of this catalog.
+
+    ``results`` returns the remembered outcomes. ``patience_s`` returns how long to wait for a leader, given the hold time.
+    ``admit`` raises an error for a command that must not be proposed. ``commit_at_once`` applies commands within the call and returns
+    their outcomes, or nothing if that is not possible."""
+
+    def __init__(
+        self,
+        consensus: ConsensusClient,
+        results: Callable[[], Results],
+        patience_s: Callable[[float], float],
+        *,
+        hold_s: float,
+        rng: random.Random,
+        admit: Callable[[Command], None],
+        commit_at_once: Callable[[Sequence[EncodedCommand]], Sequence[CommandOutcome]],
+    ) -> None:
+        self._consensus = consensus
+        self._admit = admit
+        self._commit_at_once = commit_at_once
+        self._max_bytes = MAX_BYTES_AT_ONCE
+        self._gathers = False
+        """Whether writes wait for the next turn of the event loop, which commits them together. The first write of a turn does not wait,
+        unless the turn before had several."""
+        self._results = results
+        self._patience_s = patience_s
+        self._hold_s = hold_s
+        self._rng = rng
+        self._writes: dict[bytes, _Write] = {}
+        self._by_data: dict[bytes, EncodedCommand] = {}
+        self._deadlines: Deadlines[Waiter] = Deadlines(self._expire)
+        self._by_sequence: dict[int, _Write] = {}
+        self._queue: dict[bytes, _Write] = {}
+        self._queued = asyncio.Event()
+        self._last_sequence = 0
+        self._is_cut_off = False
+        self._forwarded: set[asyncio.Future[list[Committed | RostraError]]] = set()
+
+    def __len__(self) -> int:
+        return len(self._writes)
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None, only_in_term: int = 0) -> int:
+        """Proposes the command and returns the log index at which it was first applied. Raises the error if it is refused. After
+        ``timeout_s`` (default and maximum: the hold time), raises ``NoLeader`` or ``UnknownOutcome``."""
+        outcome = await self._outcome(command, request_id, timeout_s, only_in_term)
+        if outcome.error is not None:
+            raise outcome.error
+        return outcome.index
+
+    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
+        """Commits and applies commands within the call. Returns the outcomes of the first ones, as many as do not take long; none if the
+        commands must be proposed. They need no request ID, because nobody repeats them."""
+        if self._patience_s(self._hold_s) <= 0:
+            return ()
+        batch: list[EncodedCommand | RostraError] = []
+        size = 0
+        for command in commands:
+            try:
+                check_command(command)
+                encoded = self._encode(command, b"")
+            except RostraError as error:
+                batch.append(error)
+                continue
+            size += len(encoded.data)
+            if size > MAX_BYTES_AT_ONCE and batch:
+                break
+            batch.append(encoded)
+        valid = [each for each in batch if isinstance(each, EncodedCommand)]
+        applied = self._commit_at_once(valid) if valid else ()
+        if len(applied) < len(valid):
+            return ()
+        outcomes = iter(applied)
+        return [each if isinstance(each, RostraError) else _outcome(next(outcomes)) for each in batch]
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        """``write`` with a callback. Raises the error if the command is refused at once."""
+        self.start(command, lambda applied: tell(_outcome(applied)))
+        return True
+
+    async def transact(
+        self, transaction: Transaction, *, request_id: bytes = b"", timeout_s: float | None = None
+    ) -> tuple[int, TransactionResult]:
+        """Proposes a transaction. Returns its log index and its result, which has the errors if the transaction changed nothing. Raises the
+        errors that ``write`` raises for other reasons."""
+        errors = find_errors(transaction)
+        if errors:
+            return 0, TransactionResult(errors=errors)
+        outcome = await self._outcome(transaction, request_id, timeout_s)
+        if outcome.transaction is not None:
+            return outcome.index, outcome.transaction
+        raise outcome.error or UnknownOutcome(f"the transaction took effect at index {outcome.index}, but its result is no longer known")
+
+    def start(
+        self,
+        command: Command,
+        tell: Tell,
+        *,
+        request_id: bytes = b"",
+        timeout_s: float | None = None,
+        only_in_term: int = 0,
+    ) -> Waiter | None:
+        """``write`` without waiting: calls ``tell`` once with the outcome, unless the caller passes the returned waiter to ``leave``
+        before. Returns None if ``tell`` was already called. Raises the error if the command is refused at once."""
+        check_command(command)
+        timeout_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
+        if self._patience_s(self._hold_s) <= 0:
+            raise self._not_done()
+        is_named, request_id = bool(request_id), request_id or secrets.token_bytes(REQUEST_ID_BYTES)
+        known = self._results().get(request_id)
+        if known is not None:
+            tell(self._results().as_told(request_id, _subject_in_log(command), known))
+            return None
+        deadline = asyncio.get_running_loop().time() + timeout_s
+        write = self._writes.get(request_id)
+        if write is None:
+            encoded = self._encode(command, request_id)
+            if not (self._gathers or self._writes or only_in_term) and (outcomes := self._commit_at_once([encoded])):
+                self._gathers = True
+                asyncio.get_running_loop().call_soon(self._begin_turn)
+                tell(outcomes[0])
+                return None
+            write = self._add(_Write(encoded, deadline, only_in_term, is_named))
+        elif subject_of(write.encoded.command) != _subject_in_log(command):
+            raise reused_id()
+        write.deadline = max(write.deadline, deadline)
+        waiter = Waiter(write, tell)
+        write.waiters[waiter] = None
+        self._deadlines.add(waiter, deadline + GRACE_S)
+        return waiter
+
+    def leave(self, waiter: Waiter) -> None:
+        """Removes a waiter, whose ``tell`` is then not called. A write without waiters is not proposed again."""
+        self._deadlines.discard(waiter)
+        write = waiter.write
+        if write.waiters.pop(waiter, waiter) is None and not write.waiters:
+            self._forget(write)
+
+    def command_of(self, data: bytes) -> tuple[bytes, Command] | None:
+        """The request ID and command of an entry that was proposed here, so that the driver need not decode its bytes."""
+        encoded = self._by_data.get(data)
+        return None if encoded is None else (encoded.request_id, encoded.command)
+
+    def applied(self, request_id: bytes, outcome: CommandOutcome) -> None:
+        """Completes the write with this request ID. The driver calls it after each applied command."""
+        write = self._writes.get(request_id)
+        if write is not None:
+            if write.is_named:
+                outcome = self._results().as_told(request_id, subject_of(write.encoded.command), outcome)
+            self._decide(write, outcome)
+
+    def state_replaced(self) -> None:
+        """Completes the writes that a loaded snapshot contains. Their outcomes are among its remembered results."""
+        for write in tuple(self._writes.values()):
+            known = self._results().get(write.request_id)
+            if known is not None:
+                self.applied(write.request_id, known)
+
+    async def run(self) -> None:
+        """Runs until cancelled: keeps a stream to consensus open, and proposes all pending writes on it."""
+        backoff = BackOff(self._rng)
+        while True:
+            try:
+                async with self._consensus.propose() as stream:
+                    backoff.reset()
+                    self._is_cut_off = False
+                    await run_until_first_ends(receive=self._receive(stream), send=self._send(stream))
+            except RostraError:
+                pass  # the driver also depends on consensus, and logs the reason
+            self._is_cut_off = True
+            self._stream_lost()
+            await asyncio.sleep(backoff.next_delay_s())
+
+    async def _outcome(self, command: Command, request_id: bytes, timeout_s: float | None, only_in_term: int = 0) -> CommandOutcome:
+        told: list[CommandOutcome] = []
+        done: asyncio.Future[None] | None = None
+
+        def tell(outcome: CommandOutcome) -> None:
+            told.append(outcome)
+            if done is not None and not done.done():
+                done.set_result(None)
+
+        waiter = self.start(command, tell, request_id=request_id, timeout_s=timeout_s, only_in_term=only_in_term)
+        if waiter is not None:
+            done = asyncio.get_running_loop().create_future()
+            try:
+                await done
+            finally:
+                self.leave(waiter)
+        return told[0]
+
+    def _encode(self, command: Command, request_id: bytes) -> EncodedCommand:
+        self._admit(command)
+        encoded = encode_command(command, request_id)
+        if len(encoded.data) > MAX_COMMAND_BYTES:
+            raise BadRequest(f"the write takes {len(encoded.data)} bytes; at most {MAX_COMMAND_BYTES} are allowed", field="body")
+        return encoded
+
+    def _add(self, write: _Write) -> _Write:
+        if len(self._writes) >= MAX_PENDING:
+            raise Busy(f"{MAX_PENDING} writes are pending")
+        self._writes[write.request_id] = write
+        self._by_data[write.encoded.data] = write.encoded
+        self._enqueue(write)
+        return write
+
+    def _enqueue(self, write: _Write) -> None:
+        if self._writes.get(write.request_id) is write:
+            self._queue[write.request_id] = write
+            self._queued.set()
+
+    async def _receive(self, stream: ProposeStream) -> None:
+        while True:
+            for result in await stream.receive():
+                self._take(result)
+
+    async def _send(self, stream: ProposeStream) -> None:
+        while True:
+            await self._queued.wait()
+            self._queued.clear()
+            while batch := self._take_batch():
+                self._gathers = len(batch) > 1
+                if not any(write.only_in_term for write in batch) and self._commit_at_once([write.encoded for write in batch]):
+                    self._max_bytes = MAX_BYTES_AT_ONCE
+                    await asyncio.sleep(0)
+                else:
+                    self._max_bytes = MAX_BATCH_BYTES
+                    if not self._propose_here(batch):
+                        await stream.send(self._proposals(batch))
+
+    def _begin_turn(self) -> None:
+        self._gathers = bool(self._queue)
+
+    def _propose_here(self, batch: Sequence[_Write]) -> bool:
+        """Proposes the writes by a call, if the log is in this process and they differ only in their commands. The stream would take four
+        turns of the event loop."""
+        log, first = self._consensus.near_log, batch[0]
+        terms = first.only_in_term, first.encoded.level
+        if log is None or any((write.only_in_term, write.encoded.level) != terms for write in batch):
+            return False
+        sequences, commands = [write.sequence for write in batch], [write.encoded.data for write in batch]
+        try:
+            decided = log.propose_if_leader(commands, only_in_term=terms[0], level=terms[1])
+        except RostraError as error:
+            self._take_outcomes(sequences, [error] * len(batch))
+            return True
+        if decided is None:
+            work = log.propose(commands, only_in_term=terms[0], level=terms[1], timeout_s=self._timeout_s(batch))
+            decided = asyncio.get_running_loop().create_task(work, name="catalog: writes to the leader")
+            self._forwarded.add(decided)
+            decided.add_done_callback(self._forwarded.discard)
+        decided.add_done_callback(lambda decided: self._take_outcomes(sequences, _outcomes(decided, len(sequences))))
+        return True
+
+    def _take_outcomes(self, sequences: Sequence[int], outcomes: Sequence[Committed | RostraError]) -> None:
+        for sequence, outcome in zip(sequences, outcomes, strict=True):
+            self._take(ProposalResult(sequence, error=outcome if isinstance(outcome, RostraError) else None))
+
+    def _timeout_s(self, batch: Sequence[_Write]) -> float:
+        """One timeout for all keeps the batch together in consensus. Each write has its own deadline here."""
+        now = asyncio.get_running_loop().time()
+        return max([0.01, *(write.deadline - now for write in batch)])
+
+    def _proposals(self, batch: Sequence[_Write]) -> list[Proposal]:
+        timeout_s = self._timeout_s(batch)
+        return [Proposal(write.sequence, write.encoded.data, timeout_s, write.only_in_term, write.encoded.level) for write in batch]
+
+    def _take_batch(self) -> list[_Write]:
+        batch: list[_Write] = []
+        size = 0
+        while self._queue and len(batch) < MAX_BATCH:
+            request_id, write = next(iter(self._queue.items()))
+            if batch and size + len(write.encoded.data) > self._max_bytes:
+                break
+            del self._queue[request_id]
+            self._last_sequence += 1
+            write.sequence, write.sent = self._last_sequence, True
+            self._by_sequence[write.sequence] = write
+            batch.append(write)
+            size += len(write.encoded.data)
+        return batch
+
+    def _take(self, result: ProposalResult) -> None:
+        """Handles the answer to one proposal. A committed write completes when it is applied; another one fails or is proposed again."""
+        write = self._by_sequence.pop(result.sequence, None)
+        if write is None or write.sequence != result.sequence:
+            return
+        match result.error:
+            case None:
+                write.uncertain = True  # it will be applied, but its outcome is not known yet
+            case UnknownOutcome() if not write.only_in_term:
+                write.uncertain = True
+                self._try_again(write)
+            case NotLeader() | NotReady() if not write.only_in_term:
+                write.sent = False
+                self._try_again(write)
+            case error:
+                write.sent = False
+                self._fail(write, _final_error(write, error))
+
+    def _try_again(self, write: _Write) -> None:
+        asyncio.get_running_loop().call_later(TRY_AGAIN_S, self._enqueue, write)
+
+    def _stream_lost(self) -> None:
+        """Proposes the writes of a lost stream again on the next one. Consensus may have accepted them."""
+        self._by_sequence.clear()
+        for write in tuple(self._writes.values()):
+            if write.sent:
+                write.sent, write.uncertain = False, True
+                if write.only_in_term:
+                    self._fail(write, UnknownOutcome("the connection to consensus broke"))
+                else:
+                    self._enqueue(write)
+
+    def _decide(self, write: _Write, outcome: CommandOutcome) -> None:
+        self._forget(write)
+        waiters, write.waiters = write.waiters, {}
+        for waiter in waiters:
+            self._deadlines.discard(waiter)
+            waiter.tell(outcome)
+
+    def _fail(self, write: _Write, error: RostraError) -> None:
+        self._decide(write, CommandOutcome(0, error))
+
+    def _expire(self, waiter: Waiter) -> None:
+        write = waiter.write
+        error = _final_error(write, self._not_done())
+        self.leave(waiter)
+        waiter.tell(CommandOutcome(0, error))
+
+    def _not_done(self) -> NoLeader:
+        """The error for a write that no leader has accepted. It names the cause."""
+        if self._is_cut_off:
+            return NotServed(NO_CONSENSUS)
+        return NotServed("the leader did not accept the write in time") if self._patience_s(self._hold_s) >= self._hold_s else NoLeader()
+
+    def _forget(self, write: _Write) -> None:
+        if self._writes.get(write.request_id) is write:
+            del self._writes[write.request_id]
+            self._by_data.pop(write.encoded.data, None)
+            self._queue.pop(write.request_id, None)
+            self._by_sequence.pop(write.sequence, None)
+
+
+def _subject_in_log(command: Command) -> bytes:
+    """The subject of the command as every catalog would read it."""
+    return subject_of(encode_command(command, b"").command)
+
+
+def _outcome(applied: CommandOutcome) -> Outcome:
+    return applied.error or applied.index
+
+
+def _outcomes(decided: asyncio.Future[list[Committed | RostraError]], count: int) -> Sequence[Committed | RostraError]:
+    if decided.cancelled():
+        return [UnknownOutcome("consensus gave it up")] * count
+    error = decided.exception()
+    return [error] * count if isinstance(error, RostraError) else decided.result()
+
+
+def _final_error(write: _Write, error: RostraError) -> RostraError:
+    """The error, or ``UnknownOutcome`` if an earlier proposal of the same write may still be applied."""
+    if write.uncertain or write.sent:
+        return UnknownOutcome("the write was sent, but its outcome was not known in time: it may or may not have been applied")
+    return error

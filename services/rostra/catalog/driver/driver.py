@@ -1,0 +1,312 @@
+"""Attaches the state to consensus: loads a snapshot if consensus sends one, then applies the committed entries.
+
+The connection may break at any time. The state then still answers stale reads, and the next attachment continues after the last applied
+entry. Only if consensus belongs to another cluster is the state dropped, because the log was lost or replaced. The watchers are told.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias
+
+from google.protobuf.message import DecodeError
+
+from rostra.catalog import metrics
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.core.snapshot import Loader, empty_state
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.driver.discarded import Discarded
+from rostra.catalog.driver.handover import Handover
+from rostra.catalog.driver.publications import Publications
+from rostra.catalog.driver.replaced_log import is_log_replaced
+from rostra.common.model.changes import Command
+from rostra.common.model.commands import EncodedCommand, command_from_proto
+from rostra.common.role_clients.consensus import (
+    AttachStream,
+    CommittedEntry,
+    ConsensusClient,
+    Entries,
+    SnapshotData,
+    SnapshotStart,
+    SnapshotWanted,
+)
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.views.applied_index import AppliedIndex
+from rostra.errors import BadRequest, RostraError, Unsupported
+from rostra.v1 import command_pb2
+from rostra.version import COMMAND_LEVEL
+
+log = logging.getLogger("rostra.catalog")
+
+STATUS_TIMEOUT_S: Final = 0.2
+"""Time limit for the question, after a broken attachment, whether consensus belongs to another cluster."""
+
+
+ReadCommand: TypeAlias = tuple[bytes, Command | BadRequest]
+"""The request ID, and the command or the reason why it is invalid."""
+
+
+class UnknownCommand(Exception):
+    """The log holds a command that this version does not know. The catalog must stop, or its state would differ from that of other
+    servers."""
+
+
+class CatalogDriver:
+    """The asyncio shell of ``CatalogState``.
+
+    ``command_of`` returns the request ID and command for an entry's bytes if this catalog proposed them, so that they need no decoding.
+    ``on_applied`` is called with the request ID and outcome of each command, after its changes are published. ``on_replaced`` is
+    called after the whole state was replaced; its argument says whether the new state is of another cluster."""
+
+    def __init__(
+        self,
+        consensus: ConsensusClient,
+        *,
+        primary: bool,
+        command_of: Callable[[bytes], tuple[bytes, Command] | None],
+        on_applied: Callable[[bytes, CommandOutcome], None],
+        on_replaced: Callable[[bool], None],
+        rng: random.Random,
+    ) -> None:
+        self.state = CatalogState()
+        self._discarded = Discarded()
+        self.publications = Publications(self.state)
+        self.applied = AppliedIndex()
+        self.cluster_id = ""
+        self.attached = False
+        self.caught_up = False
+        self._consensus = consensus
+        self._primary = primary
+        self._command_of = command_of
+        self._on_applied = on_applied
+        self._on_replaced = on_replaced
+        self._rng = rng
+        self._loader: Loader | None = None
+        self._loading: SnapshotStart | None = None
+        self._loading_since = 0.0
+        self._outcomes: list[tuple[bytes, CommandOutcome]] = []
+        self._applied_entries = 0
+
+    def is_caught_up(self, commit_index: int | None) -> bool:
+        """Whether the state has caught up with the log at least once. ``commit_index`` is the last one reported by consensus."""
+        if not self.caught_up and self.attached and commit_index is not None:
+            self.caught_up = self.state.applied_index >= commit_index
+        return self.caught_up
+
+    async def run(self) -> None:
+        """Runs until cancelled: attaches to consensus, again after each break."""
+        backoff = BackOff(self._rng)
+        last_problem = ""
+        while True:
+            try:
+                await self._attach_once(backoff)
+            except Unsupported:
+                raise  # the log may hold commands that this version does not know: stop, as for ``UnknownCommand``
+            except RostraError as error:
+                problem = str(error)
+                if problem != last_problem:
+                    log.warning("not attached to consensus", extra={"reason": problem})
+                last_problem = problem
+            if self.attached:
+                last_problem = ""
+            self.attached, self.applied.is_in_doubt = False, True
+            metrics.ATTACHED.set(0)
+            await asyncio.sleep(backoff.next_delay_s())
+            await self._look_for_another_cluster()
+
+    async def _attach_once(self, backoff: BackOff) -> None:
+        if await is_log_replaced(self._consensus, self.cluster_id, self.state):
+            log.warning("the log of the server was put back: starting over", extra={"seen_index": self.state.applied_index})
+            self.caught_up = False
+            self._replace(CatalogState(), another_cluster=True)
+        state = self.state
+        stream = self._consensus.attach(
+            cluster_id=self.cluster_id,
+            applied_index=state.applied_index,
+            applied_term=state.applied_term,
+            primary=self._primary,
+            command_level=COMMAND_LEVEL,
+        )
+        async with stream:
+            self.cluster_id = stream.cluster_id
+            self.attached = True
+            self.applied.advance(state.applied_index)
+            metrics.ATTACHED.set(1)
+            backoff.reset()
+            log.info("attached to consensus", extra={"cluster": self.cluster_id, "applied_index": state.applied_index})
+            handover = Handover(stream, lambda: self.state, self.cluster_id)
+            self._loader = None
+            if self._consensus.near_log is not None:
+                self._consensus.near_log.deliver_by(lambda entries: self._take(entries, handover))
+            await run_until_first_ends(receive=self._receive(stream, handover), hand_over=handover.run())
+
+    async def _receive(self, stream: AttachStream, handover: Handover) -> None:
+        while True:
+            match await stream.receive():
+                case Entries() as event:
+                    await self._apply(event)
+                    handover.report()
+                case SnapshotStart() as event:
+                    self._loader, self._loading, self._loading_since = Loader(self.state.store), event, time.perf_counter()
+                case SnapshotData() as event:
+                    await self._load(event)
+                    if event.last:
+                        handover.report()
+                case SnapshotWanted() as event:
+                    handover.want(event.minimum_index)
+
+    def _take(self, entries: Sequence[CommittedEntry], handover: Handover) -> bool:
+        """Implements ``TakeEntries``."""
+        if self._loader is not None or entries[0].index != self.state.applied_index + 1:
+            return False
+        started = time.perf_counter()
+        try:
+            read = [self._read(entry) for entry in entries]
+        except UnknownCommand:
+            return False  # the same entries on the stream stop the catalog
+        for entry, command in zip(entries, read, strict=True):
+            self._apply_read(entry, command)
+        self._publish()
+        self._count(len(entries), time.perf_counter() - started)
+        handover.report()
+        return True
+
+    async def _apply(self, event: Entries) -> None:
+        """Applies the entries one by one, and publishes them together. Other tasks run between two entries, and see only published ones."""
+        started, time_slice = time.perf_counter(), TimeSlice()
+        for entry in event.entries:
+            if entry.index <= self.state.applied_index:
+                continue
+            self._apply_read(entry, self._read(entry))
+            if time_slice.is_over():
+                self._publish()
+                await time_slice.next()
+        self._publish()
+        self.caught_up = self.caught_up or self.state.applied_index >= event.commit_index
+        self._count(len(event.entries), time.perf_counter() - started)
+
+    def commit_at_once(self, batch: Sequence[EncodedCommand]) -> Sequence[CommandOutcome]:
+        """Commits, applies and publishes commands within this call, and returns their outcomes. Returns none if consensus has to wait for
+        something: nothing was done, and the commands must be proposed."""
+        state, log = self.state, self._consensus.near_log
+        if log is None:
+            return ()
+        level = max([each.level for each in batch])
+        entries = log.commit_at_once([each.data for each in batch], level, state.applied_index, state.applied_term)
+        if not entries:
+            return ()
+        started = time.perf_counter()
+        outcomes = [self._apply_command(entry, each.command, each.request_id) for entry, each in zip(entries, batch, strict=True)]
+        self._publish()
+        self._count(len(entries), time.perf_counter() - started)
+        return outcomes
+
+    def _count(self, entries: int, took_s: float) -> None:
+        self._applied_entries += entries
+        metrics.APPLY_SECONDS.observe(took_s)
+        metrics.STATE_MACHINE.observe("raft.fsm.apply", took_s)
+
+    def show_applied(self) -> None:
+        """Updates the metrics. Called once a second, because they cost as much as a small command."""
+        applied, self._applied_entries = self._applied_entries, 0
+        metrics.APPLIED.inc(applied)
+        metrics.APPLIED_INDEX.set(self.state.applied_index)
+
+    def _read(self, entry: CommittedEntry) -> ReadCommand | None:
+        """The command of an entry. None if it has none. Raises ``UnknownCommand``."""
+        return (self._command_of(entry.data) or _decode(entry)) if entry.data else None
+
+    def _apply_read(self, entry: CommittedEntry, read: ReadCommand | None) -> None:
+        if read is None:
+            self.state.skip(entry.index, entry.term, entry.time_ns)
+        else:
+            request_id, command = read
+            self._apply_command(entry, command, request_id)
+
+    def _publish(self) -> None:
+        """Publishes what was applied, and then its results. The order matters: a result promises that reads show the write."""
+        self.publications.flush()
+        self.applied.advance(self.state.applied_index)
+        outcomes, self._outcomes = self._outcomes, []
+        for request_id, outcome in outcomes:
+            self._on_applied(request_id, outcome)
+
+    def _apply_command(self, entry: CommittedEntry, command: Command | BadRequest, request_id: bytes) -> CommandOutcome:
+        if isinstance(command, BadRequest):
+            applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
+        else:
+            applied = self.state.apply(entry.index, entry.term, entry.time_ns, command, request_id)
+        if applied.replaced:
+            self._restored()
+        else:
+            self.publications.publish(entry.index, applied)
+        if applied.keys.removed:
+            self._discarded.add(records for _, records in applied.keys.removed)
+        self._outcomes.append((request_id, applied.outcome))
+        return applied.outcome
+
+    def _restored(self) -> None:
+        """Publishes the restored state. Every watcher gets a new snapshot of its topics."""
+        self.publications.reload(self.state)
+        self._on_replaced(False)
+        log.info("catalog restored from a backup", extra={"index": self.state.applied_index, "nodes": len(self.state.store.nodes)})
+
+    async def _load(self, event: SnapshotData) -> None:
+        """Loads the next bytes of a snapshot. The present state answers reads until the snapshot is complete, and is then replaced."""
+        loader, start = self._loader, self._loading
+        if loader is None or start is None:
+            return
+        loader.feed(event.data)
+        more = True
+        while more:
+            more = loader.step()
+            await asyncio.sleep(0)
+        if not event.last:
+            return
+        state = empty_state(start.last_index, start.last_term, start.time_ns) if loader.is_untouched else loader.finish()
+        self._loader = self._loading = None
+        self._replace(state, another_cluster=False)
+        metrics.restored(time.perf_counter() - self._loading_since)
+        log.info("snapshot loaded", extra={"index": state.applied_index, "nodes": len(state.store.nodes)})
+
+    def _replace(self, state: CatalogState, *, another_cluster: bool) -> None:
+        self._discarded.add([self.state.store.keys.detach()])
+        self.state = state
+        self.publications.reload(state)
+        self.applied.restart(state.applied_index)
+        metrics.APPLIED_INDEX.set(state.applied_index)
+        self._on_replaced(another_cluster)
+
+    async def _look_for_another_cluster(self) -> None:
+        """Drops the state if consensus now belongs to another cluster. Called after a broken attachment."""
+        if not self.cluster_id:
+            return
+        try:
+            status = await self._consensus.get_status(STATUS_TIMEOUT_S)
+        except RostraError:
+            return
+        if status.cluster_id and status.cluster_id != self.cluster_id:
+            log.warning("consensus belongs to another cluster: starting over", extra={"was": self.cluster_id, "is": status.cluster_id})
+            self.cluster_id = ""
+            self.caught_up = False
+            self._replace(CatalogState(), another_cluster=True)
+
+
+def _decode(entry: CommittedEntry) -> ReadCommand:
+    """Raises ``UnknownCommand``."""
+    try:
+        message = command_pb2.Command.FromString(entry.data)
+    except DecodeError:
+        raise UnknownCommand(f"entry {entry.index} of the log is no command") from None
+    if message.WhichOneof("kind") is None:
+        raise UnknownCommand(f"entry {entry.index} of the log holds a kind of command that this version does not know")
+    try:
+        return message.request_id, command_from_proto(message)
+    except BadRequest as error:
+        return message.request_id, error

@@ -1,0 +1,97 @@
+"""Follows which server leads, as reported by consensus. Decides how long requests wait for a leader."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+from typing import Final
+
+from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.consensus import ConsensusClient, Leadership
+from rostra.common.rpc.back_off import BackOff
+from rostra.errors import RostraError
+
+NO_LEADER: Final = Leadership()
+
+
+class LeadershipWatch:
+    """The current leadership. While consensus is unreachable, ``current`` has no leader."""
+
+    def __init__(self, consensus: ConsensusClient, clock: Callable[[], float], rng: random.Random) -> None:
+        self.current = NO_LEADER
+        self._consensus = consensus
+        self._clock = clock
+        self._rng = rng
+        self._heard = False
+        self._heard_at = clock()
+        self._leaderless_since: float | None = clock()
+        self._listeners: set[Callable[[], None]] = set()
+
+    async def run(self) -> None:
+        """Runs until cancelled: follows consensus, again after each break."""
+        backoff = BackOff(self._rng)
+        while True:
+            try:
+                async for leadership in self._consensus.watch_leadership():
+                    backoff.reset()
+                    self._take(leadership)
+            except RostraError:
+                pass  # the driver also depends on consensus, and logs the reason
+            self._lose()
+            await asyncio.sleep(backoff.next_delay_s())
+
+    @property
+    def commit_index(self) -> int | None:
+        """The last commit index from consensus. None while consensus is unreachable."""
+        return self.current.commit_index if self._heard else None
+
+    def contact(self, applied_index: int) -> Contact:
+        """How fresh this server is now."""
+        current = self.current
+        elapsed_ms = 0 if current.is_leader else round((self._clock() - self._heard_at) * 1000)
+        return Contact(
+            known_leader=self._leaderless_since is None,
+            last_contact_ms=current.last_contact_ms + elapsed_ms,
+            applied_index=applied_index,
+            leader=current.leader,
+            leader_address=current.leader_address,
+        )
+
+    def patience_s(self, hold_s: float) -> float:
+        """How long a request should wait for a leader: the hold time, less the time that there has been no leader. So requests fail at once
+        after a long outage."""
+        if self._leaderless_since is None:
+            return hold_s
+        return max(0.0, self._leaderless_since + hold_s - self._clock())
+
+    def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
+        """Calls ``listener`` when the leader, the term or this server's role changes. Returns a function that removes the listener."""
+        self._listeners.add(listener)
+        return lambda: self._listeners.discard(listener)
+
+    def _take(self, leadership: Leadership) -> None:
+        old, self.current, self._heard_at, self._heard = self.current, leadership, self._clock(), True
+        if leadership.leader:
+            self._leaderless_since = None
+        elif self._leaderless_since is None:
+            self._leaderless_since = self._clock()
+        if _leader_of(old) != _leader_of(leadership):
+            self._tell()
+
+    def _lose(self) -> None:
+        """Forgets the leader after the stream to consensus broke. ``last_contact_ms`` continues to grow."""
+        old, self._heard = self.current, False
+        self.current = lost = Leadership(term=old.term, last_contact_ms=old.last_contact_ms)
+        if self._leaderless_since is None:
+            self._leaderless_since = self._clock()
+        if _leader_of(old) != _leader_of(lost):
+            self._tell()
+
+    def _tell(self) -> None:
+        for listener in tuple(self._listeners):
+            listener()
+
+
+def _leader_of(leadership: Leadership) -> tuple[int, str, str, bool]:
+    return (leadership.term, leadership.leader, leadership.leader_address, leadership.is_leader)

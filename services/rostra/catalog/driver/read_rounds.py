@@ -1,0 +1,216 @@
+"""Waits until the state is fresh enough for a read. Reads share read rounds to consensus (docs/architecture.md, "A read").
+
+A round serves exactly the reads that arrived before it was sent: the batch is closed first, then the round is sent. For each consistency,
+one round is in flight while the next batch fills. So the rate of rounds depends on the latency of consensus, not on the rate of reads.
+A read that finds no other one asks by a direct call, which takes less time than the stream of rounds.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import Callable
+from typing import Final
+
+from rostra.catalog import metrics
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.consensus import ConsensusClient, ReadIndexStream, RoundResult
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.views.applied_index import AppliedIndex
+from rostra.errors import NoLeader, NotServed, RostraError
+
+ASK_AGAIN_S: Final = 0.02
+"""Pause after a failed round."""
+LOOK_S: Final = 0.5
+"""While reads wait, consensus is asked at this interval whether its disk is full."""
+NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
+
+_ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
+
+
+class _Batches:
+    """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one. ``has_single``: the round in
+    flight is that of a single read."""
+
+    __slots__ = ("filling", "has_single", "number", "sent")
+
+    def __init__(self) -> None:
+        self.has_single = False
+        self.filling: list[asyncio.Future[int]] = []
+        self.sent: list[asyncio.Future[int]] = []
+        self.number = 0
+
+
+class ReadRounds:
+    """The read rounds of this catalog. ``patience_s`` returns how long to wait for a leader, given the hold time."""
+
+    def __init__(
+        self,
+        consensus: ConsensusClient,
+        applied: AppliedIndex,
+        patience_s: Callable[[float], float],
+        *,
+        hold_s: float,
+        rng: random.Random,
+    ) -> None:
+        self._consensus = consensus
+        self._applied = applied
+        self._patience_s = patience_s
+        self._hold_s = hold_s
+        self._rng = rng
+        self._batches = {consistency: _Batches() for consistency in _ROUNDS}
+        self._asked = asyncio.Event()
+        self._last_number = 0
+        self._read_index = 0
+        self._is_cut_off = False
+        self._is_disk_full = False
+        self._look_at_disk = asyncio.Event()
+
+    async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
+        """Waits until the state is fresh enough, and returns an index that it has reached. A stale read does not wait. Raises ``failure()``
+        after ``timeout_s`` (default and maximum: the hold time). ``read_index``: the result of ``local_read_index``, if the caller has it
+        already."""
+        if consistency is Consistency.STALE:
+            return self._applied.index
+        limit_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
+        limit_s = min(limit_s, self._patience_s(self._hold_s))
+        self._look_at_disk.set()
+        if limit_s <= 0:
+            raise self.failure()
+        try:
+            async with asyncio.timeout(limit_s):
+                index = (self.local_read_index(consistency) if read_index is None else read_index) or await self._round(consistency)
+                self._read_index = index
+                await self._applied.wait_for(index)
+        except (TimeoutError, NoLeader):
+            raise self.failure() from None
+        return index
+
+    def failure(self) -> NoLeader:
+        """The error for a read that this server cannot make fresh now. It names the cause."""
+        if hindrance := self.hindrance():
+            return NotServed(hindrance)
+        return NotServed("the leader did not answer in time") if self._knows_leader() else NoLeader()
+
+    def hindrance(self) -> str:
+        """Why reads wait, if the cause is in this server; else empty."""
+        if self._is_cut_off:
+            return NO_CONSENSUS
+        if self._is_disk_full:
+            return "the disk of the server is full"
+        if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_in_doubt):
+            return f"the server is still catching up with the leader: it has applied {self._applied.index} of {self._read_index} entries"
+        return ""
+
+    def _knows_leader(self) -> bool:
+        return self._patience_s(self._hold_s) >= self._hold_s
+
+    def fresh_index_now(self, consistency: Consistency) -> int:
+        """The result of ``wait_until_fresh`` if it would not have to wait; else 0."""
+        if consistency is Consistency.STALE:
+            return self._applied.index
+        index = self.local_read_index(consistency)
+        return index if index <= self._applied.index else 0
+
+    def local_read_index(self, consistency: Consistency) -> int:
+        """The read index from consensus in this process, if the leader's lease covers it; else 0. This saves a round, which takes half a
+        dozen tasks."""
+        if consistency not in self._batches:
+            return 0
+        return self._consensus.read_index_at_once(consistency)
+
+    async def run(self) -> None:
+        """Runs until cancelled: keeps a stream to consensus open, and sends the rounds on it."""
+        backoff = BackOff(self._rng)
+        while True:
+            try:
+                async with self._consensus.read_index() as stream:
+                    backoff.reset()
+                    self._is_cut_off = False
+                    await run_until_first_ends(receive=self._receive(stream), send=self._send(stream), disk=self._watch_disk())
+            except RostraError:
+                pass  # the driver also depends on consensus, and logs the reason
+            self._is_cut_off = True
+            self._stream_lost()
+            await asyncio.sleep(backoff.next_delay_s())
+
+    async def _watch_disk(self) -> None:
+        while True:
+            if not self._is_disk_full:
+                await self._look_at_disk.wait()
+            await asyncio.sleep(LOOK_S)
+            self._look_at_disk.clear()
+            with contextlib.suppress(RostraError):
+                self._is_disk_full = "disk_full" in (await self._consensus.get_status(LOOK_S)).stats
+
+    async def _round(self, consistency: Consistency) -> int:
+        batches = self._batches[consistency]
+        if not (batches.sent or batches.filling or batches.has_single) and (index := await self._single_round(consistency, batches)):
+            return index
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        batches.filling.append(future)
+        self._asked.set()
+        return await future
+
+    async def _single_round(self, consistency: Consistency, batches: _Batches) -> int:
+        """The read index for one read. Returns 0 if the read must join a batch: consensus is in another process, or could not tell."""
+        batches.has_single = True
+        try:
+            index = await self._consensus.get_read_index(consistency, self._hold_s)
+            if index:
+                metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
+            return index
+        except NoLeader:
+            raise
+        except RostraError:
+            return 0
+        finally:
+            batches.has_single = False
+            if batches.filling:
+                self._asked.set()
+
+    async def _receive(self, stream: ReadIndexStream) -> None:
+        while True:
+            self._take(await stream.receive())
+
+    async def _send(self, stream: ReadIndexStream) -> None:
+        while True:
+            self._asked.clear()
+            for consistency, batches in self._batches.items():
+                batches.filling = [future for future in batches.filling if not future.done()]
+                if batches.filling and not batches.sent and not batches.has_single:
+                    batches.sent, batches.filling = batches.filling, []
+                    self._last_number += 1
+                    batches.number = self._last_number
+                    metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
+                    await stream.send(batches.number, consistency, self._hold_s)
+            await self._asked.wait()
+
+    def _take(self, result: RoundResult) -> None:
+        for batches in self._batches.values():
+            if batches.number != result.round:
+                continue
+            sent, batches.sent = batches.sent, []
+            for future in sent:
+                if future.done():
+                    continue
+                if result.error is None:
+                    future.set_result(result.index)
+                elif isinstance(result.error, NoLeader):
+                    future.set_exception(NoLeader())
+                else:
+                    batches.filling.append(future)  # this server could not tell: ask again until the read times out
+            if result.error is None:
+                self._asked.set()
+            else:
+                asyncio.get_running_loop().call_later(ASK_AGAIN_S, self._asked.set)
+
+    def _stream_lost(self) -> None:
+        """Moves the reads of the lost round to the next one."""
+        for batches in self._batches.values():
+            batches.filling = batches.sent + batches.filling
+            batches.sent = []
+            batches.number = 0
+        self._asked.set()

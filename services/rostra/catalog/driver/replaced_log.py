@@ -1,0 +1,63 @@
+"""Finds out whether consensus still has the log that a state was made of.
+
+A catalog in a process of its own outlives its consensus role, which may return with an older copy of the log. Consensus compares only index
+and term, and the same ones can name another entry then. So the catalog asks for its last entry once more, and compares its time too.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final
+
+from rostra.catalog.core.state import CatalogState
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.consensus import AttachEvent, ConsensusClient, Entries, SnapshotStart
+from rostra.errors import NotReady
+from rostra.version import COMMAND_LEVEL
+
+ANSWER_S: Final = 0.5
+"""How long consensus may take for the entry, and for the leader's index. It must be well below the time after which a leader without a
+catalog hands over."""
+
+
+async def is_log_replaced(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> bool:
+    """Whether the state has entries that the log of the cluster does not have. Raises a ``RostraError`` if that is not known yet."""
+    if not state.applied_index or consensus.near_log is not None:
+        return False
+    own = (state.applied_index, state.applied_term, state.time_ns)
+    event = await _last_entry_again(consensus, cluster_id, state)
+    if event is None:
+        if await _leader_index(consensus) < state.applied_index:
+            return True
+        event = await _last_entry_again(consensus, cluster_id, state)
+    match event:
+        case Entries(entries=[entry, *_]):
+            return (entry.index, entry.term, entry.time_ns) != own
+        case SnapshotStart() as start:  # a later snapshot replaces the state in any case
+            return start.last_index <= state.applied_index and (start.last_index, start.last_term, start.time_ns) != own
+        case _:
+            raise NotReady("the log of this server has not caught up with the catalog yet")
+
+
+async def _last_entry_again(consensus: ConsensusClient, cluster_id: str, state: CatalogState) -> AttachEvent | None:
+    """What consensus sends to a state that lacks the last entry. None if it has committed no entry with that index."""
+    stream = consensus.attach(
+        cluster_id=cluster_id, applied_index=state.applied_index - 1, applied_term=state.term_before, command_level=COMMAND_LEVEL
+    )
+    try:
+        async with stream, asyncio.timeout(ANSWER_S):
+            return await stream.receive()
+    except (NotReady, TimeoutError):
+        return None
+
+
+async def _leader_index(consensus: ConsensusClient) -> int:
+    try:
+        async with consensus.read_index() as stream, asyncio.timeout(2 * ANSWER_S):
+            await stream.send(1, Consistency.CONSISTENT, ANSWER_S)
+            result = await stream.receive()
+    except TimeoutError:
+        raise NotReady("consensus does not tell the index of the leader") from None
+    if result.error is not None:
+        raise result.error
+    return result.index

@@ -1,0 +1,101 @@
+"""Finds the watched topics that a change of keys touches. Every prefix of a key is a topic, so only the watched ones are known here.
+
+The cost depends on the length of the key and on the number of different lengths of watched prefixes, not on the number of watched topics.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final
+
+from sortedcontainers import SortedSet
+
+from rostra.catalog.store.key_store import KeyChanges
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+from rostra.common.model.keys import KeyValue, key_bytes, key_text
+from rostra.common.model.topics import Topic, TopicKind, key_topic
+
+MAX_LISTED: Final = 1024
+"""Most keys of a removed prefix that are listed for a topic."""
+KEY_KINDS: Final = frozenset({TopicKind.KEY, TopicKind.KEYS})
+
+
+class WatchedKeys:
+    """The watched topics of kind ``KEY`` and ``KEYS``. All others are ignored."""
+
+    def __init__(self) -> None:
+        self._topics: SortedSet[tuple[str, TopicKind]] = SortedSet()
+        self._lengths: Counter[int] = Counter()
+        """How many watched prefixes have each length."""
+
+    def __len__(self) -> int:
+        return len(self._topics)
+
+    def add(self, topic: Topic) -> None:
+        """Adds a topic that is now watched."""
+        if topic.kind in KEY_KINDS and (topic.name, topic.kind) not in self._topics:
+            self._topics.add((topic.name, topic.kind))
+            if topic.kind is TopicKind.KEYS:
+                self._lengths[len(topic.name)] += 1
+
+    def discard(self, topic: Topic) -> None:
+        """Removes a topic that is no longer watched."""
+        if topic.kind in KEY_KINDS and (topic.name, topic.kind) in self._topics:
+            self._topics.discard((topic.name, topic.kind))
+            if topic.kind is TopicKind.KEYS:
+                self._lengths[len(topic.name)] -= 1
+                if not self._lengths[len(topic.name)]:
+                    del self._lengths[len(topic.name)]
+
+    def touched(self, changes: KeyChanges) -> dict[Topic, set[str] | None]:
+        """The watched topics that the changes touch, with the keys of the touched entries; None if these are too many."""
+        found: dict[Topic, set[str] | None] = {}
+        if not self._topics:
+            return found
+        for key in changes.keys:
+            for topic in self._of(key):
+                _add(found, topic, {key_text(key)})
+        for prefix, removed in changes.removed:
+            for topic in self._overlapping(prefix):
+                _add(found, topic, _removed_from(topic, removed))
+        return found
+
+    def _of(self, key: bytes) -> Iterator[Topic]:
+        """The watched topics that show the key."""
+        name = key_text(key)
+        if (name, TopicKind.KEY) in self._topics:
+            yield key_topic(key)
+        yield from self._parents(name)
+
+    def _parents(self, name: str) -> Iterator[Topic]:
+        for length in self._lengths:
+            if length <= len(name) and (name[:length], TopicKind.KEYS) in self._topics:
+                yield Topic(TopicKind.KEYS, name[:length])
+
+    def _overlapping(self, prefix: bytes) -> Iterator[Topic]:
+        """The watched topics that can show keys with the prefix."""
+        name, end = key_text(prefix), end_of_prefix(prefix)
+        yield from (topic for topic in self._parents(name) if topic.name != name)
+        last = None if end is None else (key_text(end),)
+        yield from (Topic(kind, text) for text, kind in self._topics.irange((name,), last))
+
+
+def _removed_from(topic: Topic, removed: SortedRecords[KeyValue]) -> set[str] | None:
+    first = key_bytes(topic.name)
+    last = first + b"\0" if topic.kind is TopicKind.KEY else end_of_prefix(first)
+    keys: set[str] = set()
+    for part in removed.parts(first, last):
+        keys.update(key_text(record.key) for record in part)
+        if len(keys) > MAX_LISTED:
+            return None
+    return keys
+
+
+def _add(found: dict[Topic, set[str] | None], topic: Topic, keys: set[str] | None) -> None:
+    known = found.get(topic, set())
+    if keys is None or known is None:
+        found[topic] = None
+    elif keys:
+        known.update(keys)
+        found[topic] = known

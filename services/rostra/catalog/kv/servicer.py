@@ -1,0 +1,293 @@
+"""KeyValueService: reads, writes and watches of keys. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Any, Final
+
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.command_rights import find_refusals
+from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
+from rostra.catalog.serving.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.transaction_reads import visible_result, without_clues
+from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.store.visibility import sees_key
+from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.key_rules import MAX_OPERATIONS
+from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
+from rostra.common.model.proto import consistency_from_proto
+from rostra.common.model.proto_keys import key_value_to_proto, transaction_from_proto, transaction_result_to_proto
+from rostra.common.model.topics import ACCESS_TOPIC, key_topic, keys_topic
+from rostra.common.rpc.handlers import count_refusal
+from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.common.rpc.time_slices import begin_request
+from rostra.errors import BadRequest, Conflict, PermissionDenied
+from rostra.v1 import catalog_stream_pb2, common_pb2, keys_pb2, keys_pb2_grpc
+
+MAX_KEYS: Final = 1024
+"""Most keys in one request."""
+MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of values in one answer. A message has at most 4 MiB, and one value may come on top."""
+
+MAX_KEPT: Final = 1024
+"""Answers with one key that are kept."""
+KEPT_BYTES: Final = 4096
+"""Longer answers are not kept."""
+
+
+class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
+    """Serves KeyValueService."""
+
+    def __init__(self, parts: CatalogParts) -> None:
+        self.datacenters = parts.datacenters
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = ClientWrites(parts)
+        self._audit = parts.audit
+        self._commands = parts.writes
+        self._kept: dict[tuple[bytes, Consistency], tuple[KeyValue | None, tuple[int, bool, int], keys_pb2.GetKeysResponse]] = {}
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def GetKeys(self, request: keys_pb2.GetKeysRequest, context: Any) -> keys_pb2.GetKeysResponse:
+        if len(request.keys) > MAX_KEYS:
+            raise BadRequest(f"{len(request.keys)} keys were asked for; the maximum is {MAX_KEYS}", field="keys")
+        consistency = consistency_from_proto(request.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        if len(request.keys) == 1:
+            if self._access.is_on:
+                (await self._access.caller()).require(Resource.KEY, Level.READ, rule_name(request.keys[0]))
+            return self._get_one(request.keys[0], consistency)
+        caller = await self._access.caller()
+        results: list[keys_pb2.KeyResult] = []
+        size = newest = 0
+        for key, found in zip(request.keys, get_keys(self._driver.state, request.keys), strict=True):
+            if not sees_key(caller, key):
+                results.append(keys_pb2.KeyResult(refusal=caller.refusal(Resource.KEY, Level.READ, rule_name(key))))
+                continue
+            record = None
+            if found.record is not None:
+                record = key_value_to_proto(found.record)
+                size += len(found.record.key) + len(found.record.value)
+            results.append(keys_pb2.KeyResult(record=record, index=found.index))
+            newest = max(newest, found.index)
+            if size > MAX_ANSWER_BYTES:
+                break
+        return keys_pb2.GetKeysResponse(
+            results=results, meta=self._reads.meta(newest, consistency, self._reads.contact_after_wait(consistency))
+        )
+
+    def _get_one(self, key: bytes, consistency: Consistency) -> keys_pb2.GetKeysResponse:
+        """The answer with one key. Some keys are read all the time, so an answer is kept and given again while it is true."""
+        (found,) = get_keys(self._driver.state, (key,))
+        contact = self._reads.contact_after_wait(consistency)
+        told = (found.index, contact.known_leader, contact.last_contact_ms)
+        kept = self._kept.get((key, consistency))
+        if kept is not None and kept[0] is found.record and kept[1] == told:
+            return kept[2]
+        record = None if found.record is None else key_value_to_proto(found.record)
+        result = keys_pb2.KeyResult(record=record, index=found.index)
+        answer = keys_pb2.GetKeysResponse(results=[result], meta=self._reads.meta(found.index, consistency, contact))
+        if len(self._kept) >= MAX_KEPT:
+            self._kept.clear()
+        if found.record is None or len(found.record.value) + len(key) <= KEPT_BYTES:
+            self._kept[key, consistency] = (found.record, told, answer)
+        return answer
+
+    @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def ListKeyValues(self, request: keys_pb2.ListKeyValuesRequest, context: Any) -> AsyncIterator[keys_pb2.ListKeyValuesResponse]:
+        consistency = consistency_from_proto(request.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        time_slice = await begin_request()
+        caller = await self._access.caller()
+        self._check_list(caller, request.prefix)
+        found = list_keys(
+            self._driver.state,
+            request.prefix,
+            names_only=request.names_only,
+            separator=request.separator,
+            after=request.after,
+            limit=request.limit,
+            sees=partial(sees_key, caller),
+        )
+        meta: common_pb2.ReadMeta | None = self._reads.meta(found.index, consistency)
+        for number, part in enumerate(found.parts()):
+            if number and time_slice.is_over():
+                await time_slice.next()
+            if part:
+                yield keys_pb2.ListKeyValuesResponse(records=[key_value_to_proto(record) for record in part], meta=meta)
+                meta = None
+        if meta is not None:
+            yield keys_pb2.ListKeyValuesResponse(meta=meta)
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def PutKey(self, request: keys_pb2.PutKeyRequest, context: Any) -> keys_pb2.PutKeyResponse:
+        verb, index, session = KeyVerb.SET, 0, ""
+        match request.WhichOneof("condition"):
+            case "only_at_index":
+                verb, index = KeyVerb.CAS, request.only_at_index
+            case "acquire":
+                verb, session = KeyVerb.LOCK, request.acquire
+            case "release":
+                verb, session = KeyVerb.UNLOCK, request.release
+            case _:
+                pass
+        operation = KeyOperation(verb, request.key, request.value, request.flags, index, session)
+        try:
+            return keys_pb2.PutKeyResponse(applied=True, index=await self._writes.write(operation, request.header))
+        except Conflict as error:
+            return keys_pb2.PutKeyResponse(reason=str(error))
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def DeleteKeys(self, request: keys_pb2.DeleteKeysRequest, context: Any) -> keys_pb2.DeleteKeysResponse:
+        verb = KeyVerb.DELETE_TREE if request.with_prefix else KeyVerb.DELETE
+        if request.HasField("only_at_index"):
+            if request.with_prefix:
+                raise BadRequest("a prefix has no modify index", field="only_at_index")
+            verb = KeyVerb.DELETE_CAS
+        try:
+            index = await self._writes.write(KeyOperation(verb, request.key, index=request.only_at_index), request.header)
+        except Conflict:
+            return keys_pb2.DeleteKeysResponse()
+        return keys_pb2.DeleteKeysResponse(applied=True, index=index)
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def Transact(self, request: keys_pb2.TransactRequest, context: Any) -> keys_pb2.TransactResponse:
+        transaction, header = _transaction(request.transaction), request.header
+        only_reads = is_read_only(transaction)
+        consistency = consistency_from_proto(request.consistency)
+        caller = await self._reads.caller(header, consistency if only_reads else Consistency.DEFAULT)
+        if (refusal := self._refusal("Transact", transaction, caller, header)) is not None:
+            return keys_pb2.TransactResponse(result=refusal)
+        transaction = without_clues(transaction, caller)
+        if only_reads:
+            await self._reads.wait(consistency, timeout_s(header))
+            state = self._driver.state
+            index, result = state.applied_index, read_transaction(state, transaction)
+        else:
+            with self._audit.record(transaction, header.request_id) as recording:
+                index, result = await self._commands.transact(transaction, request_id=header.request_id, timeout_s=timeout_s(header))
+                recording.outcome = CommandOutcome(index, None, result)
+        return keys_pb2.TransactResponse(result=transaction_result_to_proto(visible_result(result, caller)), index=index)
+
+    @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def StreamTransaction(
+        self, request: keys_pb2.StreamTransactionRequest, context: Any
+    ) -> AsyncIterator[keys_pb2.StreamTransactionResponse]:
+        transaction = _transaction(request.transaction)
+        if not is_read_only(transaction):
+            raise BadRequest("a transaction that writes needs Transact", field="transaction")
+        await self._reads.wait(consistency_from_proto(request.consistency), timeout_s(request.header))
+        time_slice = await begin_request()
+        caller = await self._access.caller()
+        if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
+            yield keys_pb2.StreamTransactionResponse(result=refusal)
+            return
+        index, is_empty = self._driver.state.applied_index, True
+        for number, part in enumerate(read_transaction_in_parts(self._driver.state, without_clues(transaction, caller))):
+            if number and time_slice.is_over():
+                await time_slice.next()
+            visible = visible_result(part, caller)
+            if visible.results or visible.errors:  # empty parts would tell how many keys are hidden
+                is_empty = False
+                yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index)
+        if is_empty:
+            yield keys_pb2.StreamTransactionResponse(index=index)
+
+    def _refusal(
+        self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
+    ) -> keys_pb2.TransactionResult | None:
+        """The result of a transaction for which the caller lacks a right, which is counted and recorded; else None."""
+        state = self._driver.state
+        refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.repeats(header.request_id, transaction))
+        if not refusals:
+            return None
+        count_refusal("rostra.v1.KeyValueService", method)
+        with self._audit.record(transaction, header.request_id) as recording:
+            recording.outcome = CommandOutcome(0, PermissionDenied(refusals[0].message))
+        return transaction_result_to_proto(TransactionResult(errors=refusals))
+
+    @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def WatchKeys(self, request: keys_pb2.WatchKeysRequest, context: Any) -> AsyncIterator[keys_pb2.WatchKeysResponse]:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        topic = keys_topic(request.key) if request.with_prefix else key_topic(request.key)
+        caller, scope = await self._watcher(request)
+        publisher = self._driver.publications.open(topic)
+        more = asyncio.Event()
+        forget = publisher.listen(more.set)
+        cursor: int | None = request.after.index if request.HasField("after") and request.after.cluster_id == scope else None
+        try:
+            async with StreamTasks() as tasks:
+                if self._access.is_on:
+                    tasks.start(self._wake_if_rights_change(more), "catalog: watch of keys, rights")
+                while True:
+                    more.clear()
+                    before = scope
+                    caller, scope = await self._watcher(request)
+                    deltas = publisher.after(cursor) if cursor is not None and scope == before else None
+                    if deltas is None:
+                        snapshot = publisher.snapshot()
+                        cursor, unsent = snapshot.index, True
+                        while unsent:
+                            await self._watcher(request)  # a slow client may take minutes
+                            part = snapshot.next_part()
+                            yield _changes(part.entries, caller, scope, cursor, present=True, more=part.more)
+                            unsent = part.more
+                        continue
+                    for delta in deltas:
+                        cursor = delta.index
+                        message = _changes(delta.entries, caller, scope, cursor)
+                        if message.changed or message.removed:
+                            yield message
+                    await more.wait()
+        finally:
+            forget()
+
+    async def _watcher(self, request: keys_pb2.WatchKeysRequest) -> tuple[Caller, str]:
+        """Who watches, and the ID of what it sees: the cluster, and which keys if not all. Raises ``PermissionDenied``."""
+        caller = await self._access.caller()
+        if not request.with_prefix:
+            caller.require(Resource.KEY, Level.READ, rule_name(request.key))
+            return caller, self._driver.cluster_id
+        self._check_list(caller, request.key)
+        visible = caller.visible_set(Resource.KEY)
+        sees_all = visible == unrestricted().visible_set(Resource.KEY)
+        return caller, self._driver.cluster_id if sees_all else f"{self._driver.cluster_id}/{visible}"
+
+    async def _wake_if_rights_change(self, event: asyncio.Event) -> None:
+        while True:
+            event.set()
+            await self._driver.publications.changed((ACCESS_TOPIC,))
+
+    def _check_list(self, caller: Caller, prefix: bytes) -> None:
+        """Raises ``PermissionDenied`` if the key list policy is on, and the caller may not list the keys with this prefix."""
+        if self._access.key_list_policy:
+            caller.require(Resource.KEY, Level.LIST, rule_name(prefix))
+
+
+def _transaction(message: keys_pb2.Transaction) -> Transaction:
+    if (count := len(message.operations)) > MAX_OPERATIONS:
+        raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
+    return transaction_from_proto(message)
+
+
+def _changes(
+    entries: bytes, caller: Caller, scope: str, index: int, *, present: bool = False, more: bool = False
+) -> keys_pb2.WatchKeysResponse:
+    """The message about the changes that the caller may see."""
+    message = keys_pb2.WatchKeysResponse(present=present, more=more)
+    if not more:
+        message.position.cluster_id, message.position.index = scope, index
+    for entry in catalog_stream_pb2.TopicDelta.FromString(entries).entries:
+        if entry.HasField("key_value"):
+            if sees_key(caller, entry.key_value.key):
+                message.changed.append(entry.key_value)
+        elif sees_key(caller, key_bytes(entry.key)):
+            message.removed.append(key_bytes(entry.key))
+    return message

@@ -1,0 +1,56 @@
+"""Which instances a prepared query selects, and in which order. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.catalog import HealthStatus, ServiceInstance
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.nearness import distances_from
+from rostra.common.model.queries import ServiceQuery
+
+AGENT: Final = "_agent"
+ADDRESS: Final = "_ip"
+
+
+def selects(query: ServiceQuery, instance: ServiceInstance) -> bool:
+    """Whether the instance is healthy enough for the query, and has its tags and metadata. Tags are compared without case."""
+    if query.connect:
+        return False  # no instance takes part in a service mesh
+    worst_allowed = HealthStatus.PASSING if query.only_passing else HealthStatus.WARNING
+    for check in instance.checks:
+        if check.status.severity > worst_allowed.severity and check.check_id not in query.ignore_check_ids:
+            return False
+    tags = {fold(tag) for tag in instance.service.tags}
+    for tag in map(fold, query.tags):
+        if (tag[1:] in tags) if tag.startswith("!") else (tag not in tags):
+            return False
+    return _has(instance.node.meta, query.node_meta) and _has(instance.service.meta, query.service_meta)
+
+
+def origin(store: Store, near: str, agent: str, client: str) -> str:
+    """The name of the node from which distances count; empty if there is no such node. ``agent`` is the node that was asked, and ``client``
+    the address of the client."""
+    if near == ADDRESS:
+        return next((node.name for node in store.nodes if node.address == client), "") if client else ""
+    node = store.nodes.get(fold(agent if near == AGENT else near))
+    return "" if node is None else node.name
+
+
+def sort_by_distance(instances: Sequence[ServiceInstance], start: str, coordinates: Mapping[str, Coordinate]) -> list[ServiceInstance]:
+    """The instances on the node ``start`` first, then the nearest ones. Those whose distance is unknown keep their order at the end."""
+    distance = distances_from(start, coordinates)
+
+    def key(instance: ServiceInstance) -> float:
+        if instance.node.name == start:
+            return -1.0
+        return math.inf if distance is None else distance(instance.node.name)
+
+    return sorted(instances, key=key)
+
+
+def _has(meta: Mapping[str, str], wanted: Mapping[str, str]) -> bool:
+    return all(meta.get(key) == value for key, value in wanted.items())

@@ -1,0 +1,150 @@
+"""QueryService: stores prepared queries and executes them. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import random
+import uuid
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.catalog import metrics
+from rostra.catalog.queries.execution import QueryExecution
+from rostra.catalog.serving.access_reads import HIDDEN
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.store.store import fold
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.proto import consistency_from_proto
+from rostra.common.model.proto_queries import query_from_proto, query_to_proto
+from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
+from rostra.common.model.query_rules import check_query_id
+from rostra.common.model.query_templates import fill_template
+from rostra.common.model.topics import QUERIES_TOPIC
+from rostra.errors import BadRequest, NotFound
+from rostra.v1 import queries_pb2, queries_pb2_grpc
+from rostra.v1.queries_pb2_grpc import QueryServiceStub
+
+ANSWER_INDEX = 1
+"""The index of an executed query, as in Consul. It never grows, so nobody can wait for a change."""
+
+
+class QueryServicer(queries_pb2_grpc.QueryServiceServicer):
+    """Serves QueryService."""
+
+    def __init__(self, parts: CatalogParts, rng: random.Random) -> None:
+        self.datacenters = parts.datacenters
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = ClientWrites(parts)
+        self._execution = QueryExecution(parts, rng)
+
+    @in_any_datacenter(QueryServiceStub)
+    async def CreateQuery(self, request: queries_pb2.CreateQueryRequest, context: Any) -> queries_pb2.CreateQueryResponse:
+        if request.query.id:
+            raise BadRequest("ID must be empty when creating a new prepared query", field="ID")
+        request_id = request.header.request_id  # a repeated request gets the same ID
+        new_id = uuid.uuid5(uuid.NAMESPACE_OID, f"query {request_id.hex()}") if request_id else uuid.uuid4()
+        query = replace(_written(request.query), id=str(new_id))
+        index = await self._writes.write(SetQuery(query, create=True), request.header)
+        return queries_pb2.CreateQueryResponse(id=query.id, index=index)
+
+    @in_any_datacenter(QueryServiceStub)
+    async def UpdateQuery(self, request: queries_pb2.UpdateQueryRequest, context: Any) -> queries_pb2.UpdateQueryResponse:
+        check_query_id(request.query.id, "Prepared Query lookup failed: failed prepared query lookup")
+        return queries_pb2.UpdateQueryResponse(index=await self._writes.write(SetQuery(_written(request.query)), request.header))
+
+    @in_any_datacenter(QueryServiceStub)
+    async def DeleteQuery(self, request: queries_pb2.DeleteQueryRequest, context: Any) -> queries_pb2.DeleteQueryResponse:
+        return queries_pb2.DeleteQueryResponse(index=await self._writes.write(RemoveQuery(request.id), request.header))
+
+    @in_any_datacenter(QueryServiceStub)
+    async def ListQueries(self, request: queries_pb2.ListQueriesRequest, context: Any) -> queries_pb2.ListQueriesResponse:
+        if request.id:
+            check_query_id(request.id)
+
+        def index() -> int:
+            return max(1, self._driver.state.topics.of(QUERIES_TOPIC))
+
+        meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: (QUERIES_TOPIC,), index)
+        caller, queries = await self._access.caller(), self._driver.state.store.queries
+        if request.id:
+            found = [query for query in (queries.get(fold(request.id)),) if query is not None]
+            for query in found:
+                _require_read(query, caller)
+        else:
+            found = [query for query in queries if _is_listed(query, caller)]
+        return queries_pb2.ListQueriesResponse(queries=[query_to_proto(_shown(query, caller)) for query in found], meta=meta)
+
+    @in_any_datacenter(QueryServiceStub)
+    async def ExecuteQuery(self, request: queries_pb2.ExecuteQueryRequest, context: Any) -> queries_pb2.ExecuteQueryResponse:
+        consistency = consistency_from_proto(request.options.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        is_forwarded = request.HasField("forwarded")
+        query = query_from_proto(request.forwarded) if is_forwarded else self._select(request.query)
+        answer = await self._execution.run(query, request)
+        if not is_forwarded:
+            metrics.QUERIES_EXECUTED.labels(("elsewhere" if answer.failovers else "here") if answer.instances else "nowhere").inc()
+        answer.meta.CopyFrom(self._reads.meta(ANSWER_INDEX, consistency))
+        return answer
+
+    @in_any_datacenter(QueryServiceStub)
+    async def ExplainQuery(self, request: queries_pb2.ExplainQueryRequest, context: Any) -> queries_pb2.ExplainQueryResponse:
+        consistency = consistency_from_proto(request.options.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        caller, query = await self._access.caller(), self._select(request.query)
+        _require_read(query, caller)
+        return queries_pb2.ExplainQueryResponse(
+            query=query_to_proto(_shown(query, caller)), meta=self._reads.meta(ANSWER_INDEX, consistency)
+        )
+
+    def _select(self, name_or_id: str) -> PreparedQuery:
+        """The query with that ID, or the one for that name with its template filled in. Raises ``NotFound``."""
+        queries = self._driver.state.store.queries
+        query = queries.get(fold(name_or_id))
+        if query is not None:
+            if query.is_template:
+                raise BadRequest("prepared query templates can only be resolved up by name, not by ID", field="query")
+            return query
+        query = queries.select(name_or_id) if name_or_id else None
+        if query is None:
+            raise NotFound("Query not found")
+        return fill_template(query, name_or_id) if query.is_template else query
+
+
+def _written(message: queries_pb2.PreparedQuery) -> PreparedQuery:
+    """The query that a client wrote."""
+    if message.token == HIDDEN:  # Consul stores it, and the query then finds nothing
+        raise BadRequest(f'Token is "{HIDDEN}", as answers show it: write the token itself, or none', field="Token")
+    return replace(query_from_proto(message), create_index=0, modify_index=0)
+
+
+def _require_read(query: PreparedQuery, caller: Caller) -> None:
+    """A query without a name needs no right: only those who know its ID can ask for it. Those who manage tokens may read all."""
+    if _manages(caller):
+        return
+    if query.name:
+        caller.require(Resource.QUERY, Level.READ, query.name)
+    elif query.is_template:
+        caller.require_all(Resource.QUERY, Level.READ, "")
+
+
+def _is_listed(query: PreparedQuery, caller: Caller) -> bool:
+    """Whether the list of all queries shows it to the caller. It shows queries without a name only to those who manage tokens."""
+    if _manages(caller):
+        return True
+    if query.name:
+        return caller.allows(Resource.QUERY, Level.READ, query.name)
+    return query.is_template and caller.allows_all(Resource.QUERY, Level.READ, "")
+
+
+def _shown(query: PreparedQuery, caller: Caller) -> PreparedQuery:
+    return query if not query.token or _manages(caller) else replace(query, token=HIDDEN)
+
+
+def _manages(caller: Caller) -> bool:
+    return caller.allows(Resource.ACL, Level.WRITE)

@@ -1,0 +1,14 @@
+"""What all servicers of the catalog share.
+
+``parts``           the objects that a servicer gets
+``access_control``  finds who a request acts for; ``access_reads`` resolves tokens, pure
+``token_topics``    publishes what tokens may do
+``read_service``    waits until the state is fresh and, for a blocking query, for a change
+``write_service``   writes of clients; ``command_rights`` says what a command needs, and ``idle_commands`` answers those without a right,
+                    pure
+``agreement``       closes a catalog without access control while another server enforces it
+``key_reads``       the answers to reads of keys and sessions; ``transaction_reads`` has the results of transactions; pure
+``audit_log``       records the writes of clients: ``audit`` makes the lines, pure, and ``audit_file`` stores them
+``leader_channel``  how other servers reach the leader
+``datacenters``     forwards requests to servers of other datacenters
+"""

@@ -1,0 +1,95 @@
+"""Answers about the records of access control, from the present state. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final, TypeVar
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.catalog.store.access_tables import AccessTable, AccessTables
+from rostra.common.model.access import (
+    ANONYMOUS_SECRET,
+    AccessKind,
+    AccessRecord,
+    AuthMethod,
+    Link,
+    Policy,
+    Role,
+    Token,
+    digest,
+)
+from rostra.common.model.access_rules import check_lookup, config_of
+
+A = TypeVar("A", bound=AccessRecord)
+N = TypeVar("N", Policy, Role)
+
+HIDDEN: Final = "<hidden>"
+"""Consul's word for a secret that the caller may not see."""
+SECRET_SETTINGS: Final = frozenset({"ServiceAccountJWT"})
+"""Settings of auth methods that are credentials."""
+LOOKUP_WORDS = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind.TOKEN: "token", AccessKind.BINDING_RULE: "binding rule"}
+"""The kinds with a UUID, as errors about it name them."""
+
+
+class ResolvedToken(Struct, frozen=True):
+    """A valid token with all that its rights follow from: its roles, and the policies of both."""
+
+    token: Token
+    policies: tuple[Policy, ...]
+    roles: tuple[Role, ...]
+
+
+def resolve(tables: AccessTables, secret: str, time_ns: int) -> ResolvedToken | None:
+    """The token with that secret; an empty one stands for the anonymous token. None if it is unknown or has expired."""
+    return resolve_digest(tables, digest(secret or ANONYMOUS_SECRET), time_ns)
+
+
+def resolve_digest(tables: AccessTables, secret_digest: bytes, time_ns: int) -> ResolvedToken | None:
+    """The token whose secret has this digest."""
+    token = tables.tokens.find(secret_digest)
+    if token is None or token.is_expired(time_ns):
+        return None
+    roles = tuple(_linked(tables.roles, token.roles))
+    links = dict.fromkeys((*token.policies, *(link for role in roles for link in role.policies)))
+    return ResolvedToken(shown(tables, token), tuple(_linked(tables.policies, links)), tuple(shown(tables, role) for role in roles))
+
+
+def shown(tables: AccessTables, record: A) -> A:
+    """The record as answers show it: its links have names, and those to deleted records are left out."""
+    if isinstance(record, Role):
+        return replace(record, policies=_named(tables.policies, record.policies))
+    if isinstance(record, Token):
+        return replace(record, policies=_named(tables.policies, record.policies), roles=_named(tables.roles, record.roles))
+    return record
+
+
+def without_secrets(record: A) -> A:
+    """The record as those see it who may only read it. Unlike in Consul, the credentials of an auth method are hidden too."""
+    if isinstance(record, Token):
+        return replace(record, secret_id=HIDDEN if record.secret_id else "")
+    if isinstance(record, AuthMethod):
+        config = {key: "" if key in SECRET_SETTINGS else value for key, value in config_of(record).items()}
+        return replace(record, config=msgspec.json.encode(config).decode())
+    return record
+
+
+def find_record(tables: AccessTables, kind: AccessKind, record_id: str, name: str = "") -> AccessRecord | None:
+    """The record with that ID, or the policy or role with that name, or None. Raises ``BadRequest`` for an ID that is no UUID."""
+    if not record_id and kind in (AccessKind.POLICY, AccessKind.ROLE):
+        found: AccessRecord | None = tables.by_kind[kind].find(name.lower())
+    else:
+        if kind in LOOKUP_WORDS:
+            check_lookup(record_id, LOOKUP_WORDS[kind])
+        found = tables.find(kind, record_id)
+    return None if found is None else shown(tables, found)
+
+
+def _linked(table: AccessTable[N], links: Iterator[Link] | Sequence[Link] | dict[Link, None]) -> Iterator[N]:
+    return (record for link in links if (record := table.get(link.id)) is not None)
+
+
+def _named(table: AccessTable[N], links: Sequence[Link]) -> tuple[Link, ...]:
+    return tuple(Link(record.id, record.name) for record in _linked(table, links))

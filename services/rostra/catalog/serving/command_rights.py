@@ -1,0 +1,254 @@
+"""The rights that a client needs to propose a command (https://developer.hashicorp.com/consul/docs/reference/acl/rule). Pure.
+
+A command also needs the right on the record that it replaces. That record can have another name: the store ignores case and finds nodes and
+services by ID, but policies compare names exactly. Without this, a client that may write "DB" could change "db".
+
+The parts of a group or transaction take effect one after the other, but all are judged by the state before the first.
+
+A refusal names no record that the caller may not read. If the caller lacks a right on a name that it gave, the refusal names that one, so
+it does not tell whether the record exists either.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, assert_never
+
+from rostra.catalog.core.registrations import changes_node
+from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.tables import Key
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.access import BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.autopilot import AutopilotChange
+from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.keys import (
+    CatalogVerb,
+    CheckOperation,
+    KeyOperation,
+    KeyVerb,
+    NodeOperation,
+    Operation,
+    OperationError,
+    ServiceOperation,
+    Transaction,
+    rule_name,
+    rule_prefix,
+)
+from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
+from rostra.common.model.rules import has_foreign_id
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.errors import PermissionDenied
+
+WRITE: Final = Level.WRITE
+_INTERNAL: Final = frozenset({RestorePart, SetAccess, RemoveAccess, BeginAccess, ExpireTokens})
+"""Only the servers themselves propose these, after checks of their own."""
+
+
+def check_command(command: Command, caller: Caller, store: Store, *, is_repeated: bool = False) -> bool:
+    """Raises ``PermissionDenied`` if the caller may not propose the command. Returns whether a right to write covers it; if none was asked
+    for, see ``idle_commands``. ``store`` is the present state. ``is_repeated``: the request was applied before. A transaction that reads
+    what the caller may not see is allowed: leave that out of its result."""
+    if caller.may_write_all and type(command) not in _INTERNAL:
+        return True
+    rights = _Rights(caller, store, is_repeated)
+    rights.check(command)
+    return rights.was_asked
+
+
+def find_refusals(transaction: Transaction, caller: Caller, store: Store, *, is_repeated: bool = False) -> tuple[OperationError, ...]:
+    """The operations that the caller may not do. The transaction must not be proposed if there is one."""
+    return () if caller.may_write_all else tuple(_Rights(caller, store, is_repeated).refusals(transaction))
+
+
+class _Rights:
+    """The check of one command. ``was_asked``: it needed a right to write."""
+
+    def __init__(self, caller: Caller, store: Store, is_repeated: bool) -> None:
+        self.was_asked = False
+        self._caller = caller
+        self._store = store
+        self._is_repeated = is_repeated
+        self._new_services: dict[Key, str] = {}
+        """The names of the services that the parts checked so far register. Checks in later parts may belong to them."""
+
+    def check(self, command: Command) -> None:
+        match command:
+            case Registration():
+                self._register(command)
+            case Deregistration():
+                self._deregister(command)
+            case CommandGroup():
+                for part in command.commands:
+                    self.check(part)
+            case AutopilotChange():
+                self._require(Resource.OPERATOR)
+            case CoordinateUpdate(node):
+                self._require_on_node(Resource.NODE, node)
+            case KeyOperation():
+                self._write_key(command)
+            case Transaction():
+                for refusal in self.refusals(command):
+                    raise PermissionDenied(refusal.message)
+            case CreateSession(session):
+                self._require_on_node(_resource_of(session), session.node)
+                self._write_stored_session(session.id)  # a repeated request gets this session
+            case DestroySession(session_id):
+                self._write_stored_session(session_id)
+            case SetQuery(query):
+                self._write_query(query)
+                self._write_stored_query(query.id)
+            case RemoveQuery(query_id):
+                self._write_stored_query(query_id)
+            case RestorePart() | SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens():
+                raise PermissionDenied("Permission denied: only a server may propose this command")
+            case _:
+                assert_never(command)
+
+    def refusals(self, transaction: Transaction) -> Iterable[OperationError]:
+        for number, operation in enumerate(transaction.operations):
+            try:
+                self._operate(operation)
+            except PermissionDenied as refused:
+                yield OperationError(number, str(refused))
+
+    def _register(self, command: Registration) -> None:
+        node, service = command.node, command.service
+        keeps_node = command.skip_node_update and fold(node.name) in self._store.nodes
+        has_more = service is not None or bool(command.checks)
+        if service is not None:
+            self._write_service(node.name, service)
+        for check in command.checks:
+            self._write_check(node.name, check)
+        if not has_more or (not keeps_node and changes_node(self._store, node)):
+            self._write_node(node)
+
+    def _deregister(self, command: Deregistration) -> None:
+        """A service or its check needs the right on the service or on the node. So an agent can remove a service whose token is gone."""
+        key = fold(command.node)
+        check = self._store.checks.get((key, fold(command.check_id))) if command.check_id and not command.service_id else None
+        service_id = command.service_id or (check.service_id if check is not None else "")
+        service = self._store.services.get((key, fold(service_id))) if service_id else None
+        is_gone = service is None and check is None and bool(command.service_id or command.check_id)
+        if is_gone and self._is_repeated and self._caller.allows_any(Resource.SERVICE, WRITE):
+            self.was_asked = True  # the first attempt removed the record, and with it the name of its service
+        elif service is None or self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(command.node)):
+            self._require_on_node(Resource.NODE, command.node)
+        else:
+            self._require_stored(Resource.SERVICE, service.name, (Resource.NODE, command.node))
+
+    def _operate(self, operation: Operation) -> None:
+        """The rights of one operation in a transaction. Reads need none, but see ``check_command``. Comparing a key needs the right to read
+        it, because an error would tell what it is."""
+        match operation:
+            case KeyOperation(verb, key):
+                if verb.writes or verb is KeyVerb.CHECK_NOT_EXISTS:
+                    self._write_key(operation)
+                elif verb in (KeyVerb.CHECK_INDEX, KeyVerb.CHECK_SESSION):
+                    self._caller.require(Resource.KEY, Level.READ, rule_name(key))
+                elif verb is KeyVerb.GET_TREE and self._caller.list_level is Level.LIST:
+                    self._caller.require(Resource.KEY, Level.LIST, rule_name(key))
+            case NodeOperation(CatalogVerb.GET) | ServiceOperation(CatalogVerb.GET) | CheckOperation(CatalogVerb.GET):
+                pass
+            case NodeOperation(CatalogVerb.SET | CatalogVerb.CAS, node):
+                self._write_node(node)
+            case NodeOperation(_, node):
+                known = self._store.node_with_id(node.id) if node.id else None
+                if known is None:
+                    self._require_on_node(Resource.NODE, node.name)
+                else:
+                    self._require_stored(Resource.NODE, known.name, (Resource.NODE, node.name))
+            case ServiceOperation(CatalogVerb.SET | CatalogVerb.CAS, node_name, service):
+                self._write_service(node_name, service)
+            case ServiceOperation(_, node_name, service):
+                self._deregister(Deregistration(node_name, service_id=service.id))
+            case CheckOperation(CatalogVerb.SET | CatalogVerb.CAS, check):
+                self._write_check(check.node, check)
+            case CheckOperation(_, check):
+                self._deregister(Deregistration(check.node, check_id=check.check_id))
+
+    def _write_node(self, node: Node) -> None:
+        """A node with the same ID gets the new name, and loses its services."""
+        known = self._store.node_with_id(node.id) if node.id else None
+        self._require(Resource.NODE, node.name)
+        for name in {self._known_name(node.name), node.name if known is None else known.name} - {node.name}:
+            self._require_stored(Resource.NODE, name)
+
+    def _write_service(self, node: str, service: Service) -> None:
+        key = (fold(node), fold(service.id or service.name))
+        old = self._store.services.get(key)
+        self._require(Resource.SERVICE, service.name)
+        if old is not None and old.name != service.name:
+            self._require_stored(Resource.SERVICE, old.name)
+        self._new_services[key] = service.name
+
+    def _write_check(self, node: str, check: Check) -> None:
+        """A check with the same ID may have been that of another service, or of the node."""
+        old = self._store.checks.get((fold(node), fold(check.check_id or check.name)))
+        for service_id in dict.fromkeys((fold(check.service_id), fold(check.service_id if old is None else old.service_id))):
+            key = (fold(node), service_id)
+            known = self._store.services.get(key) if service_id else None
+            if known is not None:
+                self._require_stored(Resource.SERVICE, known.name, (Resource.NODE, node))
+            elif not self._new_services.get(key):  # the right on a new service was asked for already
+                self._require_on_node(Resource.NODE, node)
+        if has_foreign_id(check):
+            self._require_on_node(Resource.NODE, node)
+
+    def _write_stored_session(self, session_id: str) -> None:
+        known = self._store.sessions.get(fold(session_id))
+        if known is not None:
+            self._require_stored(_resource_of(known), self._known_name(known.node))
+
+    def _write_query(self, query: PreparedQuery) -> None:
+        """A query without a name needs no right: only those who know its ID can change it. The template for all names needs every right."""
+        if query.name:
+            self._require(Resource.QUERY, query.name)
+        elif query.is_template:
+            self._require_all(Resource.QUERY, "")
+
+    def _write_stored_query(self, query_id: str) -> None:
+        known = self._store.queries.get(fold(query_id))
+        if known is not None and known.name:
+            self._require_stored(Resource.QUERY, known.name)
+        elif known is not None:
+            self._write_query(known)
+
+    def _write_key(self, operation: KeyOperation) -> None:
+        if operation.verb is KeyVerb.DELETE_TREE:
+            self._require_all(Resource.KEY, rule_prefix(operation.key))
+        else:
+            self._require(Resource.KEY, rule_name(operation.key))
+
+    def _require(self, resource: Resource, name: str = "") -> None:
+        self.was_asked = True
+        self._caller.require(resource, WRITE, name)
+
+    def _require_all(self, resource: Resource, prefix: str) -> None:
+        self.was_asked = True
+        self._caller.require_all(resource, WRITE, prefix)
+
+    def _require_on_node(self, resource: Resource, node: str) -> None:
+        self._require_stored(resource, self._known_name(node), (resource, node))
+
+    def _require_stored(self, resource: Resource, name: str, if_missing: tuple[Resource, str] | None = None) -> None:
+        """``_require`` for a name from the store. ``if_missing``: the right that the command would need without that record."""
+        self.was_asked = True
+        if self._caller.allows(resource, WRITE, name):
+            return
+        if self._caller.allows(resource, Level.READ, name):
+            self._require(resource, name)
+        if if_missing is not None:
+            self._require(*if_missing)
+        raise PermissionDenied(f"{self._caller.refusal(resource, WRITE, None)} on a record that it may not read")
+
+    def _known_name(self, node: str) -> str:
+        """The name of the node as it is stored."""
+        known = self._store.nodes.get(fold(node))
+        return node if known is None else known.name
+
+
+def _resource_of(session: Session) -> Resource:
+    """A session that owns its node decides whether the node is registered."""
+    return Resource.NODE if session.owns_node else Resource.SESSION

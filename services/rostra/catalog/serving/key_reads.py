@@ -1,0 +1,159 @@
+"""Reads of keys and sessions. Each answer is of one moment, even if it is sent in parts while the state changes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, groupby
+from typing import Final, cast
+
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.core.transactions import Record, run
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+from rostra.catalog.store.store import fold
+from rostra.common.model.key_answers import FoundKey
+from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, OperationError, Transaction, TransactionResult
+from rostra.common.model.sessions import Session
+
+PART_KEYS: Final = 256
+PART_BYTES: Final = 256 * 1024
+"""A part of a list ends at the first of both limits. The last value may come on top."""
+
+
+class KeyList:
+    """The keys with a prefix at one moment. ``index`` is the log index of the last change of any key with the prefix, deletions included,
+    and at least 1."""
+
+    def __init__(self, index: int, records: Iterator[Sequence[KeyValue]]) -> None:
+        self.index = index
+        self._records = records
+
+    def parts(self) -> Iterator[Sequence[KeyValue]]:
+        """The records in order, in parts that each take about a millisecond to find and encode. Among many hidden keys, parts can be
+        empty. Call it once."""
+        return self._records
+
+
+def get_keys(state: CatalogState, keys: Iterable[bytes]) -> Iterator[FoundKey]:
+    """Finds the keys one by one, in the order of ``keys``."""
+    table = state.store.keys
+    for key in keys:
+        record = table.get(key)
+        yield FoundKey(record, max(1, table.deletions.of(key)) if record is None else record.modify_index)
+
+
+def prefix_index(state: CatalogState, prefix: bytes) -> int:
+    """The log index of the last change of any key with the prefix, deletions included; at least 1."""
+    return max(1, state.store.keys.index_below(prefix))
+
+
+def list_keys(
+    state: CatalogState,
+    prefix: bytes,
+    *,
+    names_only: bool = False,
+    separator: bytes = b"",
+    after: bytes = b"",
+    limit: int = 0,
+    sees: Callable[[bytes], bool] = lambda key: True,
+) -> KeyList:
+    """The keys with the prefix, from the one after ``after`` on, at most ``limit`` if it is not 0. ``names_only`` leaves out everything but
+    the keys; then ``separator`` cuts each key after its first occurrence behind the prefix, and equal results are there once. Keys that
+    ``sees`` refuses count as missing."""
+    table = state.store.keys.below(prefix)
+    if names_only and separator:
+        found = _names(table, prefix, separator, after, sees)
+    else:
+        start = max(prefix, after + b"\0") if after else prefix
+        records = (record for part in table.parts(start, end_of_prefix(prefix)) for record in part)
+        if names_only:
+            records = (KeyValue(record.key) for record in records)
+        found = (record if sees(record.key) else None for record in records)
+    return KeyList(prefix_index(state, prefix), _parts(found, limit))
+
+
+def is_read_only(transaction: Transaction) -> bool:
+    """Whether the transaction changes nothing, so that it need not be in the log."""
+    return not any(operation.verb.writes for operation in transaction.operations)
+
+
+def read_transaction(state: CatalogState, transaction: Transaction) -> TransactionResult:
+    """The result of a transaction that only reads."""
+    assert is_read_only(transaction), "a transaction that writes must be in the log"
+    return run(state.store, Moment(state.applied_index, state.time_ns), transaction)
+
+
+def read_transaction_in_parts(state: CatalogState, transaction: Transaction) -> Iterator[TransactionResult]:
+    """``read_transaction`` without a limit for the size, as of the time of the call. If it fails, the only part has the errors."""
+    found: list[Iterable[Record]] = []
+    errors: list[OperationError] = []
+    for number, operation in enumerate(transaction.operations):
+        if isinstance(operation, KeyOperation) and operation.verb is KeyVerb.GET_TREE:
+            found.append(chain.from_iterable(list_keys(state, operation.key).parts()))
+        else:
+            result = read_transaction(state, Transaction((operation,)))
+            found.append(result.results)
+            errors += (OperationError(number, error.message) for error in result.errors)
+    return iter((TransactionResult(errors=tuple(errors)),)) if errors else _results(chain.from_iterable(found))
+
+
+def _results(records: Iterable[Record]) -> Iterator[TransactionResult]:
+    """Each record of the catalog is a part of its own, because its size is not known."""
+    for are_keys, group in groupby(records, lambda record: isinstance(record, KeyValue)):
+        if are_keys:
+            yield from (TransactionResult(tuple(part)) for part in _parts(cast("Iterator[KeyValue]", group), 0))
+        else:
+            yield from (TransactionResult((record,)) for record in group)
+
+
+def list_sessions(state: CatalogState, *, session_id: str = "", node: str = "") -> list[Session]:
+    """Sessions in order of ID: that one, those on a node, or all. IDs and names are compared without case."""
+    sessions = state.store.sessions
+    if session_id:
+        session = sessions.get(fold(session_id))
+        return [] if session is None or (node and fold(session.node) != fold(node)) else [session]
+    return sessions.on(fold(node)) if node else list(sessions)
+
+
+def _names(
+    table: SortedRecords[KeyValue], prefix: bytes, separator: bytes, after: bytes, sees: Callable[[bytes], bool]
+) -> Iterator[KeyValue | None]:
+    """Names cut at the separator, and None for each hidden key. Keys below a cut name are skipped, not read."""
+    last = end_of_prefix(prefix)
+    start: bytes | None = prefix
+    if after > prefix:
+        cut = _cut(after, prefix, separator)
+        start = after + b"\0" if cut is None else end_of_prefix(cut)
+    while start is not None and (record := table.first(start, last)) is not None:
+        if not sees(record.key):
+            yield None
+            start = record.key + b"\0"
+            continue
+        cut = _cut(record.key, prefix, separator)
+        yield KeyValue(record.key if cut is None else cut)
+        start = record.key + b"\0" if cut is None else end_of_prefix(cut)
+
+
+def _cut(key: bytes, prefix: bytes, separator: bytes) -> bytes | None:
+    """The key up to the first separator behind the prefix; None if there is none."""
+    place = key.find(separator, len(prefix))
+    return None if place < 0 else key[: place + len(separator)]
+
+
+def _parts(records: Iterable[KeyValue | None], limit: int) -> Iterator[Sequence[KeyValue]]:
+    """``None`` stands for a hidden key: it takes time too, but no room."""
+    part: list[KeyValue] = []
+    size = looked_at = found = 0
+    for record in records:
+        looked_at += 1
+        if record is not None:
+            part.append(record)
+            size += len(record.key) + len(record.value)
+            found += 1
+            if found == limit:
+                break
+        if size >= PART_BYTES or looked_at >= PART_KEYS:
+            yield part
+            part, size, looked_at = [], 0, 0
+    if part:
+        yield part

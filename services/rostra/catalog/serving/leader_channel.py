@@ -1,0 +1,66 @@
+"""The channel to the leader, for requests that only the leader can answer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeVar
+
+from grpc import aio
+
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.serving.datacenters import ConnectElsewhere
+from rostra.common.model.identity import Identity
+from rostra.errors import NoLeader, NotConnected, NotLeader, NotReady, NotServed, RostraError, Timeout, Unavailable
+
+TRY_AGAIN_S: Final = 0.05
+
+T = TypeVar("T")
+
+
+class LeaderChannel:
+    """Makes the channel to the present leader, and keeps it until another server leads."""
+
+    def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectElsewhere) -> None:
+        self._datacenter = identity.datacenter
+        self._leadership = leadership
+        self._connect = connect
+        self._leader: tuple[str, aio.Channel] | None = None
+
+    @property
+    def is_here(self) -> bool:
+        """Whether this server leads."""
+        return self._leadership.current.is_leader
+
+    async def get(self) -> aio.Channel:
+        """The channel to the leader. Raises ``NoLeader`` if none is known."""
+        address = self._leadership.current.leader_address
+        if not address:
+            raise NoLeader
+        if self._leader is None or self._leader[0] != address:
+            await self.close()
+            self._leader = (address, self._connect(address, self._datacenter))
+        return self._leader[1]
+
+    async def ask(self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], patience_s: float) -> T:
+        """Calls ``here`` if this server leads, else ``there``. During an election, or if the leader does not answer in time, tries again
+        for ``patience_s``. The request must have the same effect if it is repeated."""
+        until = asyncio.get_running_loop().time() + patience_s
+        while True:
+            try:
+                return await here() if self.is_here else await there(await self.get())
+            except (Unavailable, Timeout) as error:
+                if asyncio.get_running_loop().time() >= until:
+                    raise self._as_seen_by_clients(error) from None
+            await asyncio.sleep(TRY_AGAIN_S)
+
+    async def close(self) -> None:
+        if self._leader is not None:
+            leader, self._leader = self._leader, None
+            await leader[1].close()
+
+    def _as_seen_by_clients(self, error: RostraError) -> RostraError:
+        if not isinstance(error, NotLeader | NotReady | NotConnected):
+            return error
+        leader = self._leadership.current.leader
+        return NotServed(f"the leader {leader} does not serve requests now: {error}") if leader else NoLeader()

@@ -1,0 +1,30 @@
+"""The parts of a catalog that its servicers share."""
+
+from __future__ import annotations
+
+from msgspec import Struct
+
+from rostra.catalog.driver.command_writer import CommandWriter
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.driver.read_rounds import ReadRounds
+from rostra.catalog.serving.access_control import AccessControl
+from rostra.catalog.serving.audit_log import AuditLog
+from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.catalog.serving.token_topics import TokenTopics
+from rostra.common.model.identity import Identity
+
+
+class CatalogParts(Struct, frozen=True, kw_only=True):
+    """``reads`` waits until the state of ``driver`` is fresh enough for a read. ``writes`` proposes commands, and checks no rights:
+    ``access`` knows what a request may do. ``audit`` records the writes of clients."""
+
+    identity: Identity
+    access: AccessControl
+    audit: AuditLog
+    tokens: TokenTopics
+    driver: CatalogDriver
+    reads: ReadRounds
+    writes: CommandWriter
+    leadership: LeadershipWatch
+    datacenters: DatacenterRouter

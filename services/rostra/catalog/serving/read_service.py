@@ -1,0 +1,88 @@
+"""What the unary reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the answer is."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import Final
+
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.access.caller import Caller
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.proto import consistency_from_proto
+from rostra.common.model.topics import ACCESS_TOPIC, Topic
+from rostra.errors import Unavailable
+from rostra.v1 import common_pb2
+
+DEFAULT_WAIT_S: Final = 300.0
+MAX_WAIT_S: Final = 600.0
+CONFIRMED: Final = Contact(known_leader=True)
+
+
+class FreshReads:
+    """Reads of the driver's state, as fresh as the caller demands. After each method, read the state before the next await."""
+
+    def __init__(self, parts: CatalogParts) -> None:
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = parts.reads
+        self._leadership = parts.leadership
+
+    async def wait(self, consistency: Consistency, timeout_s: float | None = None) -> None:
+        """Returns when the state is fresh enough, without a turn of the event loop if it is so already. Raises ``NoLeader``."""
+        read_index = self._reads.local_read_index(consistency)
+        if not 0 < read_index <= self._driver.applied.index:
+            await self._reads.wait_until_fresh(consistency, timeout_s, read_index)
+        if not self._driver.cluster_id:
+            raise Unavailable("the catalog has not been loaded yet")
+
+    async def caller(self, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
+        """Who the request acts for. By default, a right that was granted or revoked through any server counts at once."""
+        if self._access.is_on:
+            await self.wait(consistency, timeout_s(header))
+        return await self._access.caller()
+
+    async def wait_for_change(
+        self,
+        options: common_pb2.ReadOptions,
+        timeout_s: float | None,
+        topics: Callable[[], Sequence[Topic]],
+        index: Callable[[], int],
+    ) -> common_pb2.ReadMeta:
+        """``wait``, and for a blocking query until ``index`` is above that of the caller. A change of ``index`` always touches one of
+        ``topics``. Returns the freshness of the answer."""
+        consistency = consistency_from_proto(options.consistency)
+        await self.wait(consistency, timeout_s)
+        if options.wait_index:
+            try:
+                async with asyncio.timeout(min(options.wait_ms / 1000 or DEFAULT_WAIT_S, MAX_WAIT_S)):
+                    while True:
+                        await self._access.caller()  # a token that is unknown or was deleted is refused now, not after minutes
+                        if index() > options.wait_index:
+                            break
+                        await self._driver.publications.changed((*topics(), ACCESS_TOPIC))
+            except TimeoutError:
+                await self.wait(consistency, timeout_s)
+        return self.meta(index(), consistency)
+
+    def contact_after_wait(self, consistency: Consistency) -> Contact:
+        """How fresh an answer is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""
+        return self._contact() if consistency is Consistency.STALE else CONFIRMED
+
+    def meta(self, index: int, consistency: Consistency, contact: Contact | None = None) -> common_pb2.ReadMeta:
+        """Describes an answer that was read just now, and last changed at ``index``. ``contact``: by default that of this moment."""
+        contact = contact or self._contact()
+        return common_pb2.ReadMeta(
+            index=index,
+            known_leader=contact.known_leader,
+            last_contact_ms=contact.last_contact_ms,
+            consistency=common_pb2.Consistency.ValueType(consistency.value),
+        )
+
+    def _contact(self) -> Contact:
+        return self._leadership.contact(self._driver.state.applied_index)
+
+
+def timeout_s(header: common_pb2.RequestHeader) -> float | None:
+    """The time limit in the header of a request, if it has one."""
+    return header.timeout_ms / 1000 or None

@@ -1,0 +1,82 @@
+"""Publishes what tokens may do. Agents watch the topics of the tokens that they are asked with, and Watch streams those of their own."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Collection
+from typing import Final
+
+from rostra.catalog.driver.publications import encode_entry
+from rostra.catalog.serving.access_control import AccessControl
+from rostra.common.model.access import TokenGrants
+from rostra.common.model.topics import Entry, token_topic
+from rostra.common.views.publisher import Publisher
+from rostra.errors import NotReady
+
+KEEP_S: Final = 60.0
+"""How long a topic without watchers keeps its publisher."""
+
+
+class TokenPublisher(Publisher):
+    """The topic of one token. ``depends_on`` are the IDs of the policies and roles that it links to."""
+
+    depends_on: frozenset[str] = frozenset()
+
+
+class TokenTopics:
+    """``index`` returns the log index of the last change of access control."""
+
+    def __init__(self, access: AccessControl, index: Callable[[], int]) -> None:
+        self._access = access
+        self._index = index
+        self._publishers: dict[str, TokenPublisher] = {}
+        self._idle_since: dict[str, float] = {}
+        self._preparing: set[asyncio.Task[None]] = set()
+
+    def open(self, secret_digest: bytes) -> TokenPublisher:
+        """The publisher for the token whose secret has this digest. Creates it if there is none."""
+        topic = token_topic(secret_digest)
+        publisher = self._publishers.get(topic.name)
+        if publisher is None:
+            publisher = self._publishers[topic.name] = TokenPublisher(topic, self._index(), (), encode_entry)
+            self._renew(publisher, publisher.index, is_new=True)
+        return publisher
+
+    def changed(self, index: int, keys: Collection[str] | None) -> None:
+        """Publishes what a change of access control means for the tokens. ``keys`` are those of ``ACCESS_TOPIC``; None: everything."""
+        for name, publisher in tuple(self._publishers.items()):
+            if keys is None or name in keys or not publisher.depends_on.isdisjoint(keys):
+                self._renew(publisher, index, is_new=keys is None)
+
+    def sweep(self, now: float) -> None:
+        """Drops publishers that had no watcher for ``KEEP_S``."""
+        for name, publisher in tuple(self._publishers.items()):
+            if publisher.watched:
+                self._idle_since.pop(name, None)
+            elif now - self._idle_since.setdefault(name, now) >= KEEP_S:
+                del self._publishers[name], self._idle_since[name]
+
+    def _renew(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
+        """Publishes the present state of a token. If one of its policies is long and has to be read first, this happens a little later."""
+        try:
+            grants = self._access.grants_now(bytes.fromhex(publisher.topic.name))
+        except NotReady:
+            task = asyncio.get_running_loop().create_task(self._renew_later(publisher), name="catalog: long policy")
+            self._preparing.add(task)
+            task.add_done_callback(self._preparing.discard)
+            return
+        publisher.depends_on = _links(grants)
+        if is_new or index <= publisher.index:
+            publisher.reset(self._index(), () if grants is None else [Entry("", index, grants)])
+        else:
+            publisher.publish(index, [Entry("", index, grants)])
+
+    async def _renew_later(self, publisher: TokenPublisher) -> None:
+        await self._access.prepare(bytes.fromhex(publisher.topic.name))
+        self._renew(publisher, self._index(), is_new=True)
+
+
+def _links(grants: TokenGrants | None) -> frozenset[str]:
+    if grants is None:
+        return frozenset()
+    return frozenset((*(policy.id for policy in grants.policies), *(role.id for role in grants.roles)))

@@ -1,0 +1,99 @@
+"""What the unary writes of all servicers share: check what the caller may do, then propose the command."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.driver.command_writer import Tell
+from rostra.catalog.serving.audit_log import CLIENT_LEFT
+from rostra.catalog.serving.command_rights import check_command
+from rostra.catalog.serving.idle_commands import is_idle
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.transaction_reads import without_clues
+from rostra.common.access.caller import Caller
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import Transaction
+from rostra.common.role_clients.streams import milliseconds
+from rostra.common.rpc.time_slices import begin_request
+from rostra.common.views.reader import Outcome
+from rostra.errors import RostraError
+from rostra.v1 import common_pb2
+
+
+class ClientWrites:
+    """Writes of clients. The servers' own work uses ``CommandWriter`` directly, and needs no right."""
+
+    def __init__(self, parts: CatalogParts) -> None:
+        self._access = parts.access
+        self._audit = parts.audit
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = parts.writes
+
+    async def write(self, command: Command, header: common_pb2.RequestHeader) -> int:
+        """``CommandWriter.write`` for the caller. Raises ``PermissionDenied`` if it may not propose the command."""
+        with self._audit.record(command, header.request_id) as recording:
+            index = await self._write(command, await self._reads.caller(header), header.request_id, timeout_s(header))
+            recording.outcome = CommandOutcome(index)
+        return index
+
+    def admit(self, command: Command, caller: Caller, request_id: bytes) -> Command | None:
+        """The command to propose for the caller; None if no right covers it, which only ``answer`` can handle. Raises
+        ``PermissionDenied``, also if the request is a repeated one: its ID is no right."""
+        state = self._driver.state
+        is_covered = check_command(command, caller, state.store, is_repeated=state.results.repeats(request_id, command))
+        return _discreet(command, caller) if is_covered else None
+
+    async def answer(self, command: Command, caller: Caller, request_id: bytes, timeout_s: float | None, tell: Tell) -> None:
+        """Does a write of a stream that ``admit`` has left open. Calls ``tell`` once, also if it is cancelled."""
+        outcome = CLIENT_LEFT
+        try:
+            await self._reads.wait(Consistency.DEFAULT, timeout_s)
+            await begin_request()  # thousands of transactions may have waited for the same barrier
+            outcome = CommandOutcome(await self._write(command, caller, request_id, timeout_s))
+        except RostraError as error:
+            outcome = CommandOutcome(0, error)
+        finally:
+            tell(outcome)
+
+    async def check(self, command: Command, header: common_pb2.RequestHeader) -> None:
+        """Raises ``PermissionDenied`` if the caller may not propose the command."""
+        if self._access.is_on:
+            caller = await self._reads.caller(header)
+            check_command(command, caller, self._driver.state.store)
+
+    async def _write(self, command: Command, caller: Caller, request_id: bytes, timeout_s: float | None) -> int:
+        """The state must be fresh: a record that is not here yet would need no right."""
+        admitted, state = self.admit(command, caller, request_id), self._driver.state
+        if admitted is None:
+            admitted = _discreet(command, caller)
+            if request_id not in state.results and is_idle(admitted, state):
+                return state.applied_index
+        return await self._writes.write(admitted, request_id=request_id, timeout_s=timeout_s)
+
+
+def _discreet(command: Command, caller: Caller) -> Command:
+    return without_clues(command, caller) if isinstance(command, Transaction) else command
+
+
+class NearWriter:
+    """Writes of the roles in this process, which act for the token of their task."""
+
+    def __init__(self, writes: ClientWrites) -> None:
+        self._writes = writes
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        """``ClientWrites.write`` without a header."""
+        timeout_ms = 0 if timeout_s is None else milliseconds(timeout_s)
+        return await self._writes.write(command, common_pb2.RequestHeader(request_id=request_id, timeout_ms=timeout_ms))
+
+    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
+        """Never: rights and the audit log may have to wait."""
+        return ()
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        """Never, for the same reason."""
+        return False

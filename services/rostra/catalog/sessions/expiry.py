@@ -1,0 +1,131 @@
+"""Ends sessions that were not renewed in time, while this server leads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterable
+from typing import Final
+
+from rostra.catalog import metrics
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.sessions.timers import CONSUL_MULTIPLIER, SessionTimers
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.sessions import DestroySession, Session
+from rostra.common.model.topics import SESSIONS_TOPIC
+from rostra.errors import NotFound, NotLeader, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+LOOK_S: Final = 0.05
+"""Shortest time between two looks at the list of sessions, so that many new ones cost one look."""
+TRY_AGAIN_S: Final = 0.5
+"""Pause after a session could not be ended."""
+
+
+class SessionExpiry:
+    """The timers of the leader. ``multiplier``: a session ends after this many times its time to live."""
+
+    def __init__(self, parts: CatalogParts, multiplier: float = CONSUL_MULTIPLIER) -> None:
+        self._driver = parts.driver
+        self._reads = parts.reads
+        self._writes = parts.writes
+        self._leadership = parts.leadership
+        self._timers = SessionTimers(multiplier)
+        self._term = 0
+        """The term in which the timers run; 0: this server does not lead."""
+
+    async def renew(self, session_id: str) -> tuple[Session, float | None]:
+        """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
+        ``NotLeader``. The lease of the leader shows that no other server ends the session meanwhile."""
+        await self._reads.wait_until_fresh(Consistency.DEFAULT)
+        if not self._term or not self._leads(self._term):
+            raise NotLeader(self._leadership.current.leader)
+        session = self._driver.state.store.sessions.get(session_id.lower())
+        if session is None:
+            raise NotFound(f"Session id '{session_id}' not found")
+        return session, self._timers.renew(session, asyncio.get_running_loop().time())
+
+    async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
+        """Renews many sessions as ``renew`` does. Returns the IDs of those that have ended."""
+        ended: set[str] = set()
+        for session_id in session_ids:
+            try:
+                await self.renew(session_id)
+            except NotFound:
+                ended.add(session_id)
+        return ended
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        changed = asyncio.Event()
+        forget = self._leadership.listen(changed.set)
+        try:
+            while True:
+                changed.clear()
+                if self._leadership.current.is_leader:
+                    try:
+                        await self._lead(self._leadership.current.term)
+                    except RostraError as error:
+                        log.debug("sessions are not watched", extra={"reason": str(error)})
+                        await asyncio.sleep(TRY_AGAIN_S)
+                    finally:
+                        self._term = 0
+                        self._timers.restart()
+                else:
+                    await changed.wait()
+        finally:
+            forget()
+
+    async def _lead(self, term: int) -> None:
+        """Returns when this server no longer leads in that term."""
+        await self._reads.wait_until_fresh(Consistency.DEFAULT)
+        wake = asyncio.Event()
+        forget = self._leadership.listen(wake.set)
+        sessions = asyncio.ensure_future(self._watch_sessions(wake))
+        overdue: list[str] = []
+        loop = asyncio.get_running_loop()
+        try:
+            while self._leads(term):
+                wake.clear()
+                self._timers.follow(self._driver.state.store.sessions, loop.time())
+                self._term = term
+                overdue = await self._end([*overdue, *self._timers.due(loop.time())], term)
+                end = loop.time() + TRY_AGAIN_S if overdue else self._timers.next_end
+                try:
+                    async with asyncio.timeout_at(end):
+                        await wake.wait()
+                        await asyncio.sleep(LOOK_S)
+                except TimeoutError:
+                    pass
+        finally:
+            sessions.cancel()
+            forget()
+
+    async def _watch_sessions(self, wake: asyncio.Event) -> None:
+        while True:
+            await self._driver.publications.changed((SESSIONS_TOPIC,))
+            wake.set()
+
+    async def _end(self, overdue: list[str], term: int) -> list[str]:
+        """Ends these sessions. Returns those that must be tried again."""
+        sessions = [self._driver.state.store.sessions.get(session_id) for session_id in overdue]
+        commands = [self._writes.write(DestroySession(session_id), only_in_term=term) for session_id in overdue]
+        results = await asyncio.gather(*commands, return_exceptions=True)
+        again: list[str] = []
+        for session_id, session, result in zip(overdue, sessions, results, strict=True):
+            if isinstance(result, RostraError):
+                again.append(session_id)
+            elif isinstance(result, BaseException):
+                raise result
+            elif session is not None and session.owns_node:
+                metrics.PROGRAMS_LOST.inc()
+                log.info("program removed: it no longer reports", extra={"node": session.node, "service": session.name})
+            else:
+                metrics.SESSIONS_EXPIRED.inc()
+                log.info("session ended: not renewed in time", extra={"session": session_id})
+        return again
+
+    def _leads(self, term: int) -> bool:
+        current = self._leadership.current
+        return current.is_leader and current.term == term

@@ -1,0 +1,86 @@
+"""Renews the sessions of programs on the leader. Those that a server has to renew in a short time go in one request: each program reports
+every few seconds, and a call costs the leader more than the renewal itself."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import Final, TypeAlias
+
+from grpc import aio
+
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.catalog.sessions.expiry import SessionExpiry
+from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
+from rostra.common.rpc.caller import TOKEN, acting_for
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.errors import NotFound, RostraError
+
+GATHER_S: Final = 0.05
+"""How long a renewal waits for others. A session lives for seconds after it."""
+RENEW_S: Final = 2.0
+"""How long the leader may take to answer."""
+
+Renewals: TypeAlias = dict[str, asyncio.Future[None]]
+"""By session ID."""
+
+
+class SessionRenewals:
+    """Collects renewals while ``run`` runs."""
+
+    def __init__(self, expiry: SessionExpiry, leader: LeaderChannel) -> None:
+        self._expiry = expiry
+        self._leader = leader
+        self._waiting: dict[str, Renewals] = {}
+        """By token: the leader decides by it too."""
+        self._news = asyncio.Event()
+
+    async def renew(self, session_id: str) -> None:
+        """Starts the time to live of a session again. Raises ``NotFound`` if it has ended, and ``NoLeader`` after the hold time."""
+        if self._leader.is_here:
+            await self._expiry.renew(session_id)
+            return
+        renewals = self._waiting.setdefault(TOKEN.get(), {})
+        if session_id not in renewals:
+            renewals[session_id] = asyncio.get_running_loop().create_future()
+            self._news.set()
+        await asyncio.shield(renewals[session_id])  # another stream of the same program may wait for it too
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                await self._news.wait()
+                await asyncio.sleep(GATHER_S)
+                self._news.clear()
+                waiting, self._waiting = self._waiting, {}
+                for token, renewals in waiting.items():
+                    tasks.create_task(self._renew(token, renewals), name="catalog: renewals of sessions")
+
+    async def _renew(self, token: str, renewals: Renewals) -> None:
+        ids = list(renewals)
+
+        async def here() -> set[str]:
+            return await self._expiry.renew_all(ids)
+
+        async def there(channel: aio.Channel) -> set[str]:
+            client = SessionClient(channel)
+            parts = [ids[start : start + MAX_RENEWED] for start in range(0, len(ids), MAX_RENEWED)]
+            return {gone for part in parts for gone in await client.renew_all(part, RENEW_S)}
+
+        with acting_for(token):
+            try:
+                ended = await self._leader.ask(here, there, HOLD_S)
+            except RostraError as error:
+                for renewal in renewals.values():
+                    _fail(renewal, error)
+                return
+        for session_id, renewal in renewals.items():
+            if session_id in ended:
+                _fail(renewal, NotFound(f"the session {session_id} has ended"))
+            else:
+                renewal.set_result(None)
+
+
+def _fail(renewal: asyncio.Future[None], error: RostraError) -> None:
+    renewal.set_exception(error)
+    renewal.exception()  # the stream that waited for it may be gone: then nobody else looks, and asyncio would complain

@@ -1,0 +1,223 @@
+"""SessionService: sessions, and elections that hold a lock while a stream is open. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Sequence
+from contextlib import aclosing, suppress
+from typing import Any, Final
+
+from grpc import aio
+from msgspec.structs import replace
+
+from rostra.catalog.serving.command_rights import check_command
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.key_reads import list_sessions
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.sessions.election import Candidate
+from rostra.catalog.sessions.expiry import SessionExpiry
+from rostra.common.access.levels import Level, Resource
+from rostra.common.durations import format_go_duration, parse_duration
+from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.proto_keys import session_from_proto, session_to_proto
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic
+from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
+from rostra.common.role_clients.streams import milliseconds
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.errors import BadRequest, NotReady, RostraError
+from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
+
+RENEW_S: Final = 2.0
+"""How long the leader may take to answer a renewal that another server passes on."""
+MAX_TTL_S: Final = 86_400.0
+ELECTION_TTL: Final = "15s"
+STOP_S: Final = 1.0
+"""How long a stopping catalog waits until the locks of elections are given back."""
+
+
+class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
+    """Serves SessionService. ``min_ttl_s`` is the shortest time to live that is accepted."""
+
+    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, leader: LeaderChannel, *, min_ttl_s: float) -> None:
+        self.datacenters = parts.datacenters
+        self._access = parts.access
+        self._driver = parts.driver
+        self._reads = FreshReads(parts)
+        self._writes = ClientWrites(parts)
+        self._commands = parts.writes
+        self._node = parts.identity.name
+        self._expiry = expiry
+        self._leader = leader
+        self._min_ttl_s = min_ttl_s
+        self._candidates: set[Candidate] = set()
+        self._endings: set[asyncio.Task[None]] = set()
+
+    @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
+    async def CreateSession(self, request: sessions_pb2.CreateSessionRequest, context: Any) -> sessions_pb2.CreateSessionResponse:
+        session, index = await self._create(session_from_proto(request.session), request.header)
+        return sessions_pb2.CreateSessionResponse(id=session.id, index=index)
+
+    @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
+    async def DestroySession(self, request: sessions_pb2.DestroySessionRequest, context: Any) -> sessions_pb2.DestroySessionResponse:
+        return sessions_pb2.DestroySessionResponse(index=await self._writes.write(DestroySession(request.id), request.header))
+
+    @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
+    async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
+        await self._writes.check(DestroySession(request.id), request.header)  # the same right
+        session, ends_in_s = await self._renew(request.id, _patience_s(request.header))
+        ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
+        return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
+
+    @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
+    async def RenewSessions(self, request: sessions_pb2.RenewSessionsRequest, context: Any) -> sessions_pb2.RenewSessionsResponse:
+        if len(request.ids) > MAX_RENEWED:
+            raise BadRequest(f"a request renews at most {MAX_RENEWED} sessions", field="ids")
+        for session_id in request.ids:
+            await self._writes.check(DestroySession(session_id), request.header)
+
+        def there(channel: aio.Channel) -> Any:
+            return SessionClient(channel).renew_all(request.ids, RENEW_S)
+
+        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, _patience_s(request.header))
+        return sessions_pb2.RenewSessionsResponse(ended=sorted(ended))
+
+    @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
+    async def ListSessions(self, request: sessions_pb2.ListSessionsRequest, context: Any) -> sessions_pb2.ListSessionsResponse:
+        def find() -> tuple[int, Sequence[Session]]:
+            found = list_sessions(self._driver.state, session_id=request.id, node=request.node)
+            return self._driver.state.topics.of(SESSIONS_TOPIC), found
+
+        topics: Sequence[Topic] = (SESSIONS_TOPIC,)
+        meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: topics, lambda: find()[0])
+        caller = await self._access.caller()
+        visible = [session for session in find()[1] if caller.allows(Resource.SESSION, Level.READ, session.node)]
+        return sessions_pb2.ListSessionsResponse(sessions=map(session_to_proto, visible), meta=meta)
+
+    async def Elect(self, requests: AsyncIterator[sessions_pb2.ElectRequest], context: Any) -> AsyncIterator[sessions_pb2.ElectResponse]:
+        first = await anext(aiter(requests), None)
+        if first is None:
+            return
+        if self.datacenters.is_remote(first.header.datacenter):
+            async with aclosing(self.datacenters.forward_stream(_elect, first.header.datacenter, first, requests)) as answers:
+                async for answer in answers:
+                    yield answer
+            return
+        if not first.key:
+            raise BadRequest("Missing key name", field="key")
+        lock = KeyOperation(KeyVerb.LOCK, first.key)
+        await self._writes.check(lock, first.header)
+        creation = asyncio.ensure_future(self._create(self._session_for(first), first.header))
+        try:
+            session, _ = await asyncio.shield(creation)
+        except asyncio.CancelledError:
+            self._end_later(self._destroy(creation))
+            raise
+        candidate = Candidate(self._driver, session, first.key, first.value, write=self._commands.write, renew=self._renew_and_catch_up)
+        self._candidates.add(candidate)
+        try:
+            async with StreamTasks() as tasks:
+                tasks.start(_follow(requests, candidate), "catalog: election, values")
+                if self._access.is_on:
+                    tasks.start(self._end_without_right(candidate, (lock, CreateSession(session))), "catalog: election, rights")
+                async for standing in candidate.run():
+                    yield sessions_pb2.ElectResponse(
+                        leads=standing.leads,
+                        session=session.id,
+                        lock_index=standing.lock_index,
+                        leader_value=standing.leader_value,
+                    )
+        finally:
+            self._end_later(candidate.end())
+            self._candidates.discard(candidate)
+
+    def _end_later(self, work: Coroutine[Any, Any, None]) -> None:
+        """In a task of its own, because that of the stream may be cancelled."""
+        ending = asyncio.get_running_loop().create_task(work, name="catalog: end of a candidate")
+        self._endings.add(ending)
+        ending.add_done_callback(self._endings.discard)
+
+    async def _destroy(self, creation: Awaitable[tuple[Session, int]]) -> None:
+        """Ends the session of a stream that was closed while the session was created."""
+        with suppress(RostraError):
+            await self._commands.write(DestroySession((await creation)[0].id))
+
+    async def _end_without_right(self, candidate: Candidate, commands: Sequence[Command]) -> None:
+        """Ends the candidate when its token is deleted, or may no longer propose the commands."""
+        try:
+            while True:
+                caller = await self._access.caller()
+                for command in commands:
+                    check_command(command, caller, self._driver.state.store)
+                await self._driver.publications.changed((ACCESS_TOPIC,))
+        except RostraError as error:
+            candidate.leave(error)
+
+    async def stop(self) -> None:
+        """Ends all elections. Each candidate hears that it does not lead, then its lock is given back."""
+        candidates = tuple(self._candidates)
+        for candidate in candidates:
+            candidate.leave(NotReady("the catalog stops"))
+        if candidates:
+            await asyncio.wait([candidate.ended for candidate in candidates], timeout=STOP_S)
+
+    async def _create(self, session: Session, header: common_pb2.RequestHeader) -> tuple[Session, int]:
+        """Begins a session with a new ID. A repeated request gets the same ID. Without a node, the session is bound to this server, which
+        the caller depends on anyway."""
+        self._check_ttl(session.ttl)
+        if not session.node:
+            session = replace(session, node=self._node, node_checks=(SERF_HEALTH,))
+        new_id = uuid.uuid5(uuid.NAMESPACE_OID, header.request_id.hex()) if header.request_id else uuid.uuid4()
+        session = replace(session, id=str(new_id), create_index=0, modify_index=0)
+        return session, await self._writes.write(CreateSession(session), header)
+
+    def _check_ttl(self, ttl: str) -> None:
+        try:
+            ttl_s = parse_duration(ttl or "0")
+        except ValueError as error:
+            raise BadRequest(f"Invalid Session TTL: {error}", field="ttl") from None
+        if ttl_s and not self._min_ttl_s <= ttl_s <= MAX_TTL_S:
+            limits = f"[{format_go_duration(self._min_ttl_s)}={format_go_duration(MAX_TTL_S)}]"
+            raise BadRequest(f"Invalid Session TTL '{round(ttl_s * 1e9)}', must be between {limits}", field="ttl")
+
+    def _session_for(self, request: sessions_pb2.ElectRequest) -> Session:
+        """The session of a candidate."""
+        if request.HasField("session"):
+            session = session_from_proto(request.session)
+        else:
+            session = Session("", "", f"election of {request.key.decode(errors='replace')}")
+        return session if session.ttl else replace(session, ttl=ELECTION_TTL)
+
+    async def _renew(self, session_id: str, patience_s: float) -> tuple[Session, float | None]:
+        def there(channel: aio.Channel) -> Any:
+            return SessionClient(channel).renew(session_id, RENEW_S)
+
+        return await self._leader.ask(lambda: self._expiry.renew(session_id), there, patience_s)
+
+    async def _renew_and_catch_up(self, session_id: str) -> None:
+        """Renews the session of a candidate. Afterwards the state here shows whether it still holds the lock."""
+        await self._renew(session_id, 0.0)
+        await self._reads.wait(Consistency.DEFAULT)
+
+
+def _patience_s(header: common_pb2.RequestHeader) -> float:
+    """How long a renewal looks for the leader. The last attempt then ends before an agent gives the call up."""
+    return min(timeout_s(header) or HOLD_S, HOLD_S)
+
+
+def _elect(channel: aio.Channel) -> Any:
+    return sessions_pb2_grpc.SessionServiceStub(channel).Elect
+
+
+async def _follow(requests: AsyncIterator[sessions_pb2.ElectRequest], candidate: Candidate) -> None:
+    async for request in requests:
+        candidate.set_value(request.value)
+    candidate.leave()

@@ -1,0 +1,78 @@
+"""When sessions with a time to live end. Pure: the caller passes the time.
+
+The timers are only on the leader. A new leader starts them all again, so a change of leader never ends a session early. By default a
+session ends after twice its time to live, as in Consul: clients renew it after half of that or later, and some count on the reserve.
+"""
+
+from __future__ import annotations
+
+import heapq
+from typing import Final
+
+from rostra.catalog.store.session_table import SessionTable
+from rostra.common.durations import parse_duration
+from rostra.common.model.sessions import Session
+
+CONSUL_MULTIPLIER: Final = 2.0
+
+
+class SessionTimers:
+    """``multiplier``: a session ends after this many times its time to live."""
+
+    def __init__(self, multiplier: float = CONSUL_MULTIPLIER) -> None:
+        self._multiplier = multiplier
+        self._ends: dict[str, float] = {}
+        self._known: set[str] = set()
+        self._queue: list[tuple[float, str]] = []
+        self._followed: SessionTable | None = None
+
+    def restart(self) -> None:
+        """Forgets all timers, and no longer follows the sessions."""
+        if self._followed is not None:
+            self._followed.changed = None
+        self._followed = None
+        self._ends.clear()
+        self._known.clear()
+        self._queue.clear()
+
+    def follow(self, sessions: SessionTable, now: float) -> None:
+        """Starts the timers of new sessions, and forgets those that ended. Looks only at the sessions that changed since the last call,
+        unless the table is a new one, as after a restore."""
+        changed = self._known.union(sessions.keys()) if sessions.changed is None else sessions.changed
+        self._followed, sessions.changed = sessions, set()
+        for session_id in changed:
+            session = sessions.get(session_id)
+            if session is None:
+                self._known.discard(session_id)
+                self._ends.pop(session_id, None)
+            elif session_id not in self._known:
+                self.renew(session, now)
+
+    def renew(self, session: Session, now: float) -> float | None:
+        """Starts the time to live again. Returns the seconds until the session ends; None if it has no time to live."""
+        self._known.add(session.id)
+        ttl_s = parse_duration(session.ttl) if session.ttl else 0.0
+        if ttl_s <= 0:
+            return None
+        left_s = ttl_s if session.owns_node else ttl_s * self._multiplier
+        self._ends[session.id] = now + left_s
+        heapq.heappush(self._queue, (now + left_s, session.id))
+        if len(self._queue) > 2 * len(self._ends) + 64:
+            self._queue = [(end, session_id) for session_id, end in self._ends.items()]
+            heapq.heapify(self._queue)
+        return left_s
+
+    def due(self, now: float) -> list[str]:
+        """The sessions that end now. Each is returned once."""
+        due: list[str] = []
+        while self._queue and self._queue[0][0] <= now:
+            end, session_id = heapq.heappop(self._queue)
+            if self._ends.get(session_id) == end:
+                del self._ends[session_id]
+                due.append(session_id)
+        return due
+
+    @property
+    def next_end(self) -> float | None:
+        """When the next session may end; None if none has a time to live."""
+        return self._queue[0][0] if self._queue else None

@@ -1,0 +1,142 @@
+"""The records of access control. A secret is found by its digest."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, TypeVar
+
+from sortedcontainers import SortedList
+
+from rostra.catalog.store.tables import Changing, Table
+from rostra.catalog.store.undo import Journal
+from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Token, digest
+from rostra.common.model.topics import ACCESS_TOPIC
+
+R = TypeVar("R", bound=Changing)
+
+ONLY: Final = ""
+"""The key of the record in a table that has at most one."""
+
+
+def changed_key(record: Changing) -> str:
+    """The key under which ``ACCESS_TOPIC`` notes the change of a record: the digest of a token's secret, or the ID of another record."""
+    return digest(record.secret_id).hex() if isinstance(record, Token) else getattr(record, "id", "")
+
+
+class AccessTable(Table[str, R]):
+    """Records by folded ID, and also by ``other_key``, which is unique too."""
+
+    __slots__ = ("_by_other", "_journal", "_other_key")
+
+    def __init__(self, journal: Journal, other_key: Callable[[R], Any]) -> None:
+        super().__init__()
+        self._journal = journal
+        self._other_key = other_key
+        self._by_other: dict[Any, str] = {}
+
+    def set(self, key: str, record: R | None) -> None:
+        """Stores the record under its folded ID. None removes it."""
+        old = self.get(key)
+        self._journal.undo_with(partial(self.set, key, old))
+        for changed in (old, record):
+            if changed is not None:
+                self._journal.touch(ACCESS_TOPIC, changed_key(changed))
+        if old is not None and self._by_other.get(self._other_key(old)) == key:  # a damaged backup can have a name twice
+            del self._by_other[self._other_key(old)]
+        if record is not None:
+            self._by_other[self._other_key(record)] = key
+        super().set(key, record)
+
+    def rival(self, key: str, record: R) -> R | None:
+        """Another record with the same name or secret, or None."""
+        other = self._by_other.get(self._other_key(record), key)
+        return None if other == key else self.get(other)
+
+    def find(self, other: Any) -> R | None:
+        """The record with that other key, or None."""
+        key = self._by_other.get(other)
+        return None if key is None else self.get(key)
+
+
+class TokenTable(AccessTable[Token]):
+    """Tokens by folded accessor ID, also by the digest of their secret and in order of expiration. ``by_auth_method`` counts those of each
+    auth method; the name of other tokens is empty."""
+
+    __slots__ = ("_expirations", "by_auth_method")
+
+    def __init__(self, journal: Journal) -> None:
+        super().__init__(journal, lambda token: digest(token.secret_id))
+        self._expirations: SortedList[tuple[int, str]] = SortedList()
+        self.by_auth_method: Counter[str] = Counter()
+
+    def set(self, key: str, record: Token | None) -> None:
+        """Stores the token under its folded accessor ID. None removes it."""
+        old = self.get(key)
+        if old is not None and old.expiration_time_ns:
+            self._expirations.remove((old.expiration_time_ns, key))
+        if record is not None and record.expiration_time_ns:
+            self._expirations.add((record.expiration_time_ns, key))
+        for token, number in ((old, -1), (record, 1)):
+            if token is not None:
+                self.by_auth_method[token.auth_method] += number
+        super().set(key, record)
+
+    @property
+    def next_expiration_ns(self) -> int:
+        """When the next token expires; 0 if none does."""
+        return self._expirations[0][0] if self._expirations else 0
+
+    def expired(self, time_ns: int, limit: int) -> list[str]:
+        """The keys of the tokens that have expired at that time, the oldest first, at most ``limit``."""
+        return [key for expiration_ns, key in self._expirations.islice(0, limit) if expiration_ns <= time_ns]
+
+
+class AccessTables:
+    """All records of access control."""
+
+    def __init__(self, journal: Journal) -> None:
+        self.policies: AccessTable[Policy] = AccessTable(journal, lambda policy: policy.name.lower())
+        self.roles: AccessTable[Role] = AccessTable(journal, lambda role: role.name.lower())
+        self.tokens = TokenTable(journal)
+        self.auth_methods: AccessTable[AuthMethod] = AccessTable(journal, lambda method: method.name.lower())
+        self.binding_rules: AccessTable[BindingRule] = AccessTable(journal, lambda rule: rule.id.lower())
+        self.bootstraps: AccessTable[Bootstrap] = AccessTable(journal, lambda bootstrap: ONLY)
+        self.by_kind: Mapping[AccessKind, AccessTable[Any]] = {
+            AccessKind.POLICY: self.policies,
+            AccessKind.ROLE: self.roles,
+            AccessKind.TOKEN: self.tokens,
+            AccessKind.AUTH_METHOD: self.auth_methods,
+            AccessKind.BINDING_RULE: self.binding_rules,
+        }
+
+    def find(self, kind: AccessKind, record_id: str) -> AccessRecord | None:
+        """The record of that kind with that ID, or name of an auth method."""
+        found: AccessRecord | None = self.by_kind[kind].get(record_id.lower())
+        return found
+
+
+def access_key(record: AccessRecord) -> str:
+    """The folded ID of a record."""
+    match record:
+        case Token():
+            return record.accessor_id.lower()
+        case AuthMethod():
+            return record.name.lower()
+        case _:
+            return record.id.lower()
+
+
+def kind_of(record: AccessRecord) -> AccessKind:
+    """The kind of a record."""
+    return _KINDS[type(record)]
+
+
+_KINDS: Final[Mapping[type[AccessRecord], AccessKind]] = {
+    Policy: AccessKind.POLICY,
+    Role: AccessKind.ROLE,
+    Token: AccessKind.TOKEN,
+    AuthMethod: AccessKind.AUTH_METHOD,
+    BindingRule: AccessKind.BINDING_RULE,
+}

@@ -1,0 +1,97 @@
+"""The latest changes that this server applied, for the web console and ``rostra changes``.
+
+They are beside the replicated state, not in it: each server has its own, and nothing depends on them. After a restart, the server applies
+the log since the last snapshot again, so the changes since then are there again with their times. A server that loads a snapshot, or whose
+catalog is restored from a backup, begins anew. Pure.
+
+Keys have a ring of their own, because programs may write them all the time, and would push out the failure of last night.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.store.effects import PARTS_OF_MOVE, Effect, without_removed_checks
+from rostra.catalog.store.key_store import KeyChanges
+
+MAX_EFFECTS: Final = 20_000
+"""Changes of nodes, instances and checks that are kept."""
+MAX_PARTS: Final = 200_000 * PARTS_OF_MOVE
+"""Changes of the state of an instance that are kept, because a node that fails can have thousands of instances. Each has some parts."""
+MAX_KEYS: Final = 10_000
+"""Changes of keys that are kept."""
+MAX_KEY_BYTES: Final = 1024
+"""Changes of longer keys are not kept: a key can have a megabyte."""
+
+
+class KeyEffect(Struct, frozen=True, gc=False):
+    """A write or removal of a key. ``removed``: the number of keys that it removed; with ``is_prefix``, all that begin with ``key``."""
+
+    key: bytes
+    index: int
+    time_ns: int
+    removed: int = 0
+    is_prefix: bool = False
+    locked: bool = False
+    """Whether it gave the lock to a session."""
+    released: bool = False
+    """Whether it took the lock from a session, and nobody has it now."""
+
+
+class Changes:
+    """The latest changes, the oldest first. All after ``before_ns`` are in ``effects``, and all after ``keys_before_ns`` are in ``keys``.
+    These are times of the log; 0: since it began."""
+
+    def __init__(self, before_ns: int = 0) -> None:
+        self.effects: deque[Effect] = deque()
+        self.keys: deque[KeyEffect] = deque()
+        self.before_ns = self.keys_before_ns = before_ns
+        self._parts = 0
+
+    @property
+    def last_index(self) -> int:
+        """The log index of the last change; 0: there is none."""
+        return max([ring[-1].index for ring in (self.effects, self.keys) if ring], default=0)
+
+    def add(self, index: int, time_ns: int, effects: Sequence[Effect]) -> None:
+        """Adds the effects of a log entry."""
+        if len(effects) > 1:
+            effects = without_removed_checks(effects)
+        kept = self.effects
+        for effect in effects:
+            effect.index = index
+            effect.time_ns = time_ns
+            kept.append(effect)
+            if effect.joined_moves:
+                self._parts += len(effect.joined_moves)
+        while len(kept) > MAX_EFFECTS or self._parts > MAX_PARTS:
+            oldest = kept.popleft()
+            self._parts -= len(oldest.joined_moves)
+            self.before_ns = oldest.time_ns
+
+    def add_keys(self, index: int, time_ns: int, changes: KeyChanges) -> None:
+        """Adds the changes of keys by a log entry."""
+        kept = self.keys
+        for key, (old, new) in changes.records.items():
+            if old is new or len(key) > MAX_KEY_BYTES:
+                continue
+            held, holds = "" if old is None else old.session, "" if new is None else new.session
+            removed = 1 if new is None else 0
+            if held == holds:
+                kept.append(KeyEffect(key, index, time_ns, removed))
+            else:
+                kept.append(KeyEffect(key, index, time_ns, removed, locked=bool(holds), released=not holds))
+        if changes.removed:
+            for prefix, records in changes.removed:
+                if len(prefix) <= MAX_KEY_BYTES:
+                    kept.append(KeyEffect(prefix, index, time_ns, len(records), is_prefix=True))
+        while len(kept) > MAX_KEYS:
+            self.keys_before_ns = kept.popleft().time_ns
+
+    def locked_since(self) -> Mapping[bytes, int]:
+        """When each key was last locked, in nanoseconds since 1970. A key that is locked but not in it was locked before."""
+        return {effect.key: effect.time_ns for effect in self.keys if effect.locked}

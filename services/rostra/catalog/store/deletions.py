@@ -1,0 +1,110 @@
+"""When keys were removed. So the index of a missing key or of an emptied prefix is that of its last change, on every server.
+
+A deletion is of one key, or of all keys with a prefix. A limited number is remembered. Every forgotten one was at the index *floor* or
+before.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, OrderedDict
+from collections.abc import Iterable
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+
+MAX_DELETIONS: Final = 16_384
+"""Deletions remembered."""
+
+What: TypeAlias = tuple[bool, bytes]
+"""Whether a prefix was removed, and the prefix or key."""
+
+
+class Deletion(Struct, frozen=True, gc=False):
+    """The last removal of a key, or of all keys with a prefix."""
+
+    key: bytes
+    modify_index: int
+
+
+class Deletions:
+    """The last ``limit`` deletions. They are the same on every catalog."""
+
+    def __init__(self, *, limit: int = MAX_DELETIONS) -> None:
+        self.floor = 0
+        self._limit = limit
+        self._keys: SortedRecords[Deletion] = SortedRecords()
+        self._prefixes: SortedRecords[Deletion] = SortedRecords()
+        self._lengths: Counter[int] = Counter()
+        """How many remembered prefixes have each length."""
+        self._indexes: OrderedDict[What, int] = OrderedDict()
+        """The oldest first."""
+
+    def __len__(self) -> int:
+        return len(self._indexes)
+
+    def of(self, key: bytes) -> int:
+        """The last index at which the key may have been removed; 0: it never was."""
+        deletion = self._keys.get(key)
+        return max(0 if deletion is None else deletion.modify_index, self._of_parents(key))
+
+    def below(self, prefix: bytes) -> int:
+        """The last index at which a key with the prefix may have been removed; 0: none was."""
+        end = end_of_prefix(prefix)
+        return max(self._keys.newest(prefix, end), self._prefixes.newest(prefix, end), self._of_parents(prefix))
+
+    def note(self, index: int, keys: Iterable[bytes], prefixes: Iterable[bytes] = ()) -> None:
+        """Remembers that these were removed at ``index``, which is not below that of earlier deletions."""
+        for prefix in prefixes:
+            self._forget_below(prefix)
+            self.add(index, prefix, is_prefix=True)
+        for key in keys:
+            if (False, key) in self._indexes:
+                self._drop((False, key))
+            self.add(index, key, is_prefix=False)
+        while len(self) > self._limit or (self._indexes and next(iter(self._indexes.values())) <= self.floor):
+            what, self.floor = next(iter(self._indexes.items()))
+            self._drop(what)
+
+    def add(self, index: int, key: bytes, *, is_prefix: bool) -> None:
+        """Adds a deletion that is newer than the others, or one from ``capture``, in its order."""
+        if is_prefix and not key:
+            self.floor = index
+            return
+        (self._prefixes if is_prefix else self._keys).set(key, Deletion(key, index))
+        self._indexes[is_prefix, key] = index
+        if is_prefix:
+            self._lengths[len(key)] += 1
+
+    def capture(self) -> list[tuple[int, What]]:
+        """Index and subject of each deletion, in a fixed order. The floor is a deletion of the empty prefix."""
+        deletions = sorted((index, what) for what, index in self._indexes.items())
+        return [(self.floor, (True, b"")), *deletions] if self.floor else deletions
+
+    def _of_parents(self, key: bytes) -> int:
+        newest = self.floor
+        for length in self._lengths:
+            if length <= len(key) and (deletion := self._prefixes.get(key[:length])) is not None:
+                newest = max(newest, deletion.modify_index)
+        return newest
+
+    def _forget_below(self, prefix: bytes) -> None:
+        end = end_of_prefix(prefix)
+        for deletion in self._keys.remove(prefix, end):
+            del self._indexes[False, deletion.key]
+        for deletion in self._prefixes.remove(prefix, end):
+            del self._indexes[True, deletion.key]
+            self._forget_length(deletion.key)
+
+    def _drop(self, what: What) -> None:
+        is_prefix, key = what
+        del self._indexes[what]
+        (self._prefixes if is_prefix else self._keys).set(key, None)
+        if is_prefix:
+            self._forget_length(key)
+
+    def _forget_length(self, prefix: bytes) -> None:
+        self._lengths[len(prefix)] -= 1
+        if not self._lengths[len(prefix)]:
+            del self._lengths[len(prefix)]

@@ -1,0 +1,184 @@
+"""What a change of a record means for people: a node or an instance comes or goes, or a check changes its state, and instances with it.
+
+``store`` calls these functions before it changes a record. Most writes change no state, and then nothing is noted. Every write takes this
+way, so the members of enumerations are read once: that takes longer than to compare them. Pure.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Iterator, Sequence
+from sys import intern
+from typing import Any, Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.catalog.store.standing import CHECK_PASSING, PASSING, reason_of, state_of
+from rostra.catalog.store.tables import Key
+from rostra.common.model.catalog import Check, Node, Service
+
+Move: TypeAlias = tuple[str, str, int, int]
+"""Name and ID of an instance, and its state before and after."""
+PARTS_OF_MOVE: Final = 4
+
+ABSENT: Final = 0
+"""The state of what does not exist. The others are those of ``State``."""
+_PASSING: Final = int(PASSING)
+
+
+class EffectKind(enum.IntEnum):
+    """What changed. The numbers are those of ``ChangeKind`` in the contract."""
+
+    NODE = 1
+    SERVICE = 2
+    CHECK = 3
+
+
+_NODE: Final = EffectKind.NODE
+_SERVICE: Final = EffectKind.SERVICE
+_CHECK: Final = EffectKind.CHECK
+
+
+class Effect(Struct, gc=False):
+    """A change of one thing. ``service`` and ``service_id`` are empty for a node and its own checks. ``index`` and ``time_ns`` are those of
+    the log entry. A server keeps thousands of effects, so the moves are joined to one tuple."""
+
+    kind: EffectKind
+    node: str
+    service: str
+    service_id: str
+    check_id: str
+    before: int
+    after: int
+    detail: str
+    joined_moves: tuple[Any, ...] = ()
+    """Of a check."""
+    index: int = 0
+    time_ns: int = 0
+
+    @property
+    def moves(self) -> Iterator[Move]:
+        """The instances whose state changed."""
+        if self.kind is _SERVICE:
+            return iter(((self.service, self.service_id, self.before, self.after),))
+        parts = iter(self.joined_moves)
+        return zip(parts, parts, parts, parts, strict=True)
+
+
+class Faults:
+    """The checks that are not passing, by the service or node that they belong to. Most have none, so it is quickly read."""
+
+    __slots__ = ("_states",)
+
+    def __init__(self) -> None:
+        self._states: dict[Key, dict[int, set[str]]] = {}
+        """The IDs of an owner's checks by state, so that the worst state is found without a look at each check."""
+
+    def worst(self, owner: Key) -> int:
+        """The worst state of the checks of that service, or of the node itself if the (folded) ID is empty."""
+        states = self._states.get(owner)
+        return _PASSING if states is None else max(states)
+
+    def of_instance(self, key: Key) -> int:
+        """The state of an instance: the worst of its own checks and those of its node."""
+        on_node, own = self._states.get((key[0], "")), self._states.get(key)
+        if on_node is None and own is None:
+            return _PASSING
+        return max(*(on_node or ()), *(own or ()), _PASSING)
+
+    def owners(self) -> list[Key]:
+        """The services and nodes that have checks which are not passing."""
+        return list(self._states)
+
+    def among(self, keys: Iterable[Key]) -> list[Key]:
+        """Those of the instances that are not passing."""
+        states = self._states
+        nodes = {node for node, service_id in states if not service_id}
+        return [key for key in keys if key in states or key[0] in nodes]
+
+    def change(self, owner: Key, check_id: str, state: int) -> tuple[int, int]:
+        """Sets the state of a check; one that was removed counts as passing. Returns the worst state before and after."""
+        states = self._states.get(owner)
+        if states is None:
+            if state != _PASSING:
+                self._states[owner] = {state: {check_id}}
+            return _PASSING, state
+        was = max(states)
+        for old, check_ids in tuple(states.items()):
+            check_ids.discard(check_id)
+            if not check_ids:
+                del states[old]
+        if state != _PASSING:
+            states.setdefault(state, set()).add(check_id)
+        elif not states:
+            del self._states[owner]
+            return was, _PASSING
+        return was, max(states)
+
+
+def note_node(effects: list[Effect], old: Node | None, new: Node | None) -> None:
+    """Notes that a node is registered or removed."""
+    if old is None and new is not None:
+        effects.append(Effect(_NODE, new.name, "", "", "", ABSENT, _PASSING, new.address))
+    elif old is not None and new is None:
+        effects.append(Effect(_NODE, old.name, "", "", "", _PASSING, ABSENT, old.address))
+
+
+def note_service(effects: list[Effect], faults: Faults, node: Node, key: Key, old: Service | None, new: Service | None) -> None:
+    """Notes that an instance is registered or removed. One that gets another name does both."""
+    state = faults.of_instance(key)
+    if old is not None:
+        effects.append(Effect(_SERVICE, node.name, old.name, old.id, "", state, ABSENT, old.address or node.address))
+    if new is not None:
+        effects.append(Effect(_SERVICE, node.name, new.name, new.id, "", ABSENT, state, new.address or node.address))
+
+
+def note_check(
+    effects: list[Effect], faults: Faults, node: Node, owner: Key, old: Check | None, new: Check | None, services: Sequence[Service]
+) -> None:
+    """Notes that a check changes its state. It belongs to ``owner``: a service, which is then the only one in ``services``, or a node with
+    all its ``services``."""
+    before, after = _state(old), _state(new)
+    check = new or old
+    if before == after or check is None:
+        return
+    was, now = faults.change(owner, check.check_id.lower(), after)
+    moves: list[Any] = []
+    if was != now:
+        for service in services:
+            others = faults.worst((owner[0], "" if owner[1] else service.id.lower()))
+            if others < was or others < now:
+                moves += (service.name, service.id, others if others > was else was, others if others > now else now)
+    name, service_id = (services[0].name, services[0].id) if owner[1] and services else (check.service_name, check.service_id)
+    last = effects[-1] if effects else None
+    if service_id and last is not None and last.kind is _SERVICE and last.after and (last.node, last.service_id) == (node.name, service_id):
+        if moves:  # the instance was registered just now, with this check
+            last.after = moves[-1]
+        return
+    before, after = ABSENT if old is None else before, ABSENT if new is None else after
+    check_id, detail = intern(check.check_id), intern(reason_of(check))
+    effects.append(Effect(_CHECK, node.name, name, service_id, check_id, before, after, detail, tuple(moves)))
+
+
+def without_removed_checks(effects: Sequence[Effect]) -> Sequence[Effect]:
+    """The effects of one command, but for checks that were removed only because their service or node was. These went first, so what they
+    said is put back into the state that the service or node had."""
+    removed = {(each.node, each.service_id): each for each in effects if each.kind is not _CHECK and not each.after}
+    if not removed:
+        return effects
+    kept = []
+    for effect in effects:
+        owner = removed.get((effect.node, effect.service_id))
+        if effect.kind is not _CHECK or effect.after or owner is None:
+            kept.append(effect)
+            continue
+        if owner.kind is _NODE:
+            owner.before = max(owner.before, effect.before)
+        for _, service_id, before, _ in effect.moves:
+            if (service := removed.get((effect.node, service_id))) is not None:
+                service.before = max(service.before, before)
+    return kept
+
+
+def _state(check: Check | None) -> int:
+    return _PASSING if check is None or check.status is CHECK_PASSING else int(state_of(check))

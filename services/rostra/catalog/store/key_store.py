@@ -1,0 +1,145 @@
+"""The keys with everything that depends on them: locks, deletions, and the notes of what the current command changed.
+
+There is no list of the topics that a changed key belongs to, because every prefix of it is one. ``KeyChanges`` names the keys, and
+``watched_keys`` finds the topics that are watched.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.store.deletions import Deletions
+from rostra.catalog.store.key_locks import KeyLocks
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
+from rostra.catalog.store.undo import Journal
+from rostra.common.model.keys import KeyValue
+
+
+class KeyChanges(Struct, frozen=True):
+    """The effect of one log entry on keys: keys that were written or removed one by one, and the prefixes and records that were removed
+    together. ``records`` has the record of each of ``keys`` before and after."""
+
+    keys: Sequence[bytes] = ()
+    removed: Sequence[tuple[bytes, SortedRecords[KeyValue]]] = ()
+    records: Mapping[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self.keys or self.removed)
+
+
+NO_KEYS: Final = KeyChanges()
+
+
+class KeyStore:
+    """Keys in order. ``replace`` and ``remove_prefix`` can be undone by the journal."""
+
+    def __init__(self, journal: Journal) -> None:
+        self.locks = KeyLocks(journal)
+        self.deletions = Deletions()
+        self._journal = journal
+        self._records: SortedRecords[KeyValue] = SortedRecords()
+        self._changed: dict[bytes, tuple[KeyValue | None, KeyValue | None]] = {}
+        """The keys that the current command changed one by one, with the record before the first change and after the last."""
+        self._removed: list[tuple[bytes, SortedRecords[KeyValue]]] = []
+        self._loaded: list[KeyValue] = []
+
+    def __len__(self) -> int:
+        return len(self._records)
+
+    def __contains__(self, key: bytes) -> bool:
+        return key in self._records
+
+    def get(self, key: bytes) -> KeyValue | None:
+        """The record of the key, or None."""
+        return self._records.get(key)
+
+    def below(self, prefix: bytes) -> SortedRecords[KeyValue]:
+        """The keys with the prefix as they are now; there may be a few others before and after them."""
+        return self._records.copy(prefix, end_of_prefix(prefix))
+
+    def capture(self) -> Iterator[tuple[bytes, KeyValue]]:
+        """All keys and records at the time of the call, in order."""
+        return ((record.key, record) for part in self._records.copy().drain() for record in part)
+
+    def detach(self) -> SortedRecords[KeyValue]:
+        """Takes all records out of a store that is no longer used, so that they can be freed in parts."""
+        records, self._records = self._records, SortedRecords()
+        return records
+
+    def changed_after(self, index: int) -> Iterator[tuple[bytes, KeyValue]]:
+        """The keys that were written after that log index."""
+        return ((record.key, record) for record in self._records.changed_after(index))
+
+    def index_of(self, key: bytes) -> int:
+        """The log index of the last change of the key, deletion included; 0: there was none."""
+        record = self._records.get(key)
+        return self.deletions.of(key) if record is None else record.modify_index
+
+    def index_below(self, prefix: bytes) -> int:
+        """The log index of the last change of a key with the prefix, deletions included; 0: there was none."""
+        return max(self._records.newest(prefix, end_of_prefix(prefix)), self.deletions.below(prefix))
+
+    def replace(self, old: KeyValue | None, new: KeyValue | None) -> None:
+        """Replaces the present record of a key. None stands for no record."""
+        either = old or new
+        assert either is not None, "a change has a record before or after it"
+        key = either.key
+        self._journal.undo_with(partial(self.replace, new, old))
+        known = self._changed.get(key)
+        self._changed[key] = (old if known is None else known[0], new)
+        holder = "" if new is None else new.session
+        if holder != ("" if old is None else old.session):
+            self.locks.set_holder(key, holder)
+        self._records.set(key, new)
+
+    def remove_prefix(self, prefix: bytes) -> None:
+        """Removes all keys with the prefix. The time it takes depends on the number of chunks, not on that of the keys."""
+        end = end_of_prefix(prefix)
+        removed = self._records.remove(prefix, end)
+        if removed:
+            locked = self.locks.between(prefix, end)
+            for key in locked:
+                self.locks.set_holder(key, "")
+            self._removed.append((prefix, removed))
+            self._journal.undo_with(partial(self._put_back, removed, locked))
+
+    def load(self, record: KeyValue) -> None:
+        """Stores a record while the store is being filled. It is there after ``forget_changes``, and cannot be undone."""
+        if record.session or record.key in self.locks:
+            self.locks.set_holder(record.key, record.session)
+        self._loaded.append(record)
+
+    def commit(self, index: int) -> KeyChanges:
+        """Remembers the deletions of the command at ``index``, and returns its changes."""
+        if not self._changed and not self._removed:
+            return NO_KEYS
+        keys, gone = [], []
+        for key, (before, now) in self._changed.items():
+            if now is not before:
+                keys.append(key)
+                if now is None:
+                    gone.append(key)
+        if gone or self._removed:
+            self.deletions.note(index, gone, [prefix for prefix, _ in self._removed])
+        changes = KeyChanges(keys, self._removed, self._changed)
+        self.forget_changes()
+        return changes
+
+    def forget_changes(self) -> None:
+        """Drops the notes about the current command, and stores the loaded records."""
+        if self._loaded:
+            self._records.extend(self._loaded)
+            self._loaded = []
+        if self._changed or self._removed:
+            self._changed, self._removed = {}, []
+
+    def _put_back(self, removed: SortedRecords[KeyValue], locked: Sequence[bytes]) -> None:
+        self._records.put_back(removed)
+        for key in locked:
+            record = self._records.get(key)
+            assert record is not None, "a locked key exists"
+            self.locks.set_holder(key, record.session)

@@ -1,0 +1,60 @@
+"""The prepared queries, and how they are found by name."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from rostra.catalog.store.tables import Table
+from rostra.catalog.store.undo import Journal
+from rostra.common.model.queries import PreparedQuery
+from rostra.common.model.rules import MAX_NAME_LENGTH
+from rostra.common.model.topics import QUERIES_TOPIC
+
+
+class QueryTable(Table[str, PreparedQuery]):
+    """Queries by folded ID, also by folded name and by folded session ID."""
+
+    __slots__ = ("_by_name", "_by_session", "_journal")
+
+    def __init__(self, journal: Journal) -> None:
+        super().__init__()
+        self._journal = journal
+        self._by_name: dict[str, str] = {}
+        self._by_session: dict[str, set[str]] = {}
+
+    def set(self, key: str, record: PreparedQuery | None) -> None:
+        """Stores the query under its folded ID. None removes it."""
+        old = self.get(key)
+        self._journal.undo_with(partial(self.set, key, old))
+        self._journal.touch(QUERIES_TOPIC, key)
+        if old is not None:
+            if self._by_name.get(old.name.lower()) == key:  # a damaged backup can have a name twice
+                del self._by_name[old.name.lower()]
+            if old.session:
+                bound = self._by_session[old.session.lower()]
+                bound.discard(key)
+                if not bound:
+                    del self._by_session[old.session.lower()]
+        if record is not None:
+            if record.name or record.is_template:
+                self._by_name[record.name.lower()] = key
+            if record.session:
+                self._by_session.setdefault(record.session.lower(), set()).add(key)
+        super().set(key, record)
+
+    def named(self, name: str) -> PreparedQuery | None:
+        """The query or template with exactly that name, without case. With the empty name: the template for all names."""
+        key = self._by_name.get(name.lower())
+        return None if key is None else self.get(key)
+
+    def select(self, name: str) -> PreparedQuery | None:
+        """The query for a name: the one with that name, else the template with the longest matching prefix."""
+        for length in range(min(len(name), MAX_NAME_LENGTH), -1, -1):
+            found = self.named(name[:length])
+            if found is not None and (found.is_template or length == len(name)):
+                return found
+        return None
+
+    def bound_to(self, session: str) -> list[str]:
+        """The keys of the queries that end with the session of that folded ID, in order."""
+        return sorted(self._by_session.get(session, ()))

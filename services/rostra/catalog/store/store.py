@@ -1,0 +1,310 @@
+"""The catalog's tables with their derived indexes. Every change also notes the topics that it touches.
+
+Names and IDs are compared without case, as in Consul 1.8.7. Records keep their original spelling. Only ``set_node``, ``set_coordinate``,
+``set_service`` and ``set_check`` change the catalog. Each keeps the derived indexes correct and can be rolled back. All but
+``set_coordinate`` note which entries of which topics they touch. Sessions, keys, queries and access control have tables with the same
+properties.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+from sortedcontainers import SortedDict, SortedList
+
+from rostra.catalog.store.access_tables import AccessTables
+from rostra.catalog.store.effects import Effect, Faults, note_check, note_node, note_service
+from rostra.catalog.store.key_store import KeyStore
+from rostra.catalog.store.query_table import QueryTable
+from rostra.catalog.store.session_table import SessionTable
+from rostra.catalog.store.standing import CHECK_PASSING
+from rostra.catalog.store.tables import Key, Table
+from rostra.catalog.store.undo import Journal, Touched
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.topics import (
+    ANY_CHECKS,
+    NODE_ENTRY_KEY,
+    NODES,
+    SERVICES,
+    Topic,
+    TopicKind,
+    check_key,
+    instance_key,
+    node_check_key,
+    node_key,
+    node_service_key,
+)
+
+K = TypeVar("K")
+
+_STATE_TOPICS = {status: Topic(TopicKind.CHECKS, status.value) for status in HealthStatus}
+
+
+def fold(name: str) -> str:
+    """The form in which names and IDs are compared."""
+    return name.lower()
+
+
+class NameUse:
+    """The number of instances and the tags in use of one service name. Names that differ in case are counted apart."""
+
+    __slots__ = ("instances", "tags")
+
+    def __init__(self) -> None:
+        self.instances = 0
+        self.tags: Counter[str] = Counter()
+
+    def change(self, old_tags: set[str], new_tags: set[str]) -> bool:
+        """Replaces the tags of one instance. Returns whether the tags in use changed."""
+        changed = False
+        for tag in old_tags - new_tags:
+            self.tags[tag] -= 1
+            if not self.tags[tag]:
+                del self.tags[tag]
+                changed = True
+        for tag in new_tags - old_tags:
+            changed |= tag not in self.tags
+            self.tags[tag] += 1
+        return changed
+
+
+class Store:
+    """Nodes by folded name, services and checks by folded node name and ID, sessions and queries by folded ID, keys, and access control."""
+
+    def __init__(self) -> None:
+        self._journal = Journal()
+        self._touch = self._journal.touch
+        self.nodes: Table[str, Node] = Table()
+        self.services: Table[Key, Service] = Table()
+        self.checks: Table[Key, Check] = Table()
+        self.sessions = SessionTable(self._journal)
+        self.keys = KeyStore(self._journal)
+        self.queries = QueryTable(self._journal)
+        self.access = AccessTables(self._journal)
+        self.faults = Faults()
+        self.effects: list[Effect] = []
+        """What the changes since the last commit mean for people."""
+        self.name_uses: SortedDict[str, NameUse] = SortedDict()
+        self._node_of_id: dict[str, str] = {}
+        self._instances: dict[str, SortedList[Key]] = {}
+        self._checks_of: dict[Key, SortedList[Key]] = {}
+        self._checks_in: dict[HealthStatus, SortedList[Key]] = {status: SortedList() for status in HealthStatus}
+        self._touched_services: dict[str, list[Service]] = {}
+        """The services of the nodes whose own checks have changed in this command. They are touched once, not for each check."""
+
+    # --- reading ---
+
+    def node_with_id(self, node_id: str) -> Node | None:
+        """The node with that UUID, or None."""
+        key = self._node_of_id.get(fold(node_id))
+        return None if key is None else self.nodes.get(key)
+
+    def node(self, key: str) -> Node | None:
+        """The node of that folded name as topics show it: without its coordinate, because each coordinate change would wake every watcher
+        of nodes."""
+        return without_coordinate(self.nodes.get(key))
+
+    def services_on(self, node: str) -> list[Service]:
+        """Services on the node of that folded name, in order of ID."""
+        return self.services.between((node, ""), (f"{node}\0", ""))
+
+    def checks_on(self, node: str) -> list[Check]:
+        """Checks on the node of that folded name, including those of its services, in order of ID."""
+        return self.checks.between((node, ""), (f"{node}\0", ""))
+
+    def checks_of(self, node: str, service_id: str) -> list[Check]:
+        """Checks of that service, or of the node itself when the (folded) ID is empty, in order of ID."""
+        return self.checks.all_of(self._checks_of.get((node, service_id), ()))
+
+    def checks_in(self, status: HealthStatus) -> list[Check]:
+        """Checks in that state in order of node and ID."""
+        return self.checks.all_of(self._checks_in[status])
+
+    def has_instances(self, service: str) -> bool:
+        """Whether a service of that folded name has instances."""
+        return service in self._instances
+
+    def instances(self, service: str) -> list[ServiceInstance]:
+        """Instances of the service of that folded name, in order of node and ID."""
+        return [instance for key in self._instances.get(service, ()) if (instance := self.instance(key)) is not None]
+
+    def instance_keys(self, service: str) -> list[Key]:
+        """The keys of the instances of the service of that folded name, in order."""
+        return list(self._instances.get(service, ()))
+
+    def services_named(self, name: str) -> Iterator[tuple[Key, Service, list[Check]]]:
+        """The instances of the service of that folded name with their keys and own checks, in order. The store may change meanwhile."""
+        for key in self.instance_keys(name):
+            service = self.services.get(key)
+            if service is not None:
+                yield key, service, self.checks.all_of(self._checks_of.get(key, ()))
+
+    def instance(self, key: Key) -> ServiceInstance | None:
+        """The instance with its node and every check that concerns it."""
+        node, service = self.node(key[0]), self.services.get(key)
+        if node is None or service is None:
+            return None
+        return ServiceInstance(node, service, (*self.checks_of(key[0], ""), *self.checks_of(*key)))
+
+    def summary(self, name: str) -> ServiceSummary | None:
+        """The summary of the service name in this exact spelling."""
+        use = self.name_uses.get(name)
+        return None if use is None else ServiceSummary(name, tuple(sorted(use.tags)), use.instances)
+
+    def summaries(self) -> list[ServiceSummary]:
+        """The summaries of all service names, in order."""
+        return [ServiceSummary(name, tuple(sorted(use.tags)), use.instances) for name, use in self.name_uses.items()]
+
+    # --- changing ---
+
+    def set_node(self, key: str, node: Node | None) -> None:
+        """Stores a node under its folded name. None removes the node; its services must be removed before."""
+        old = self.nodes.get(key)
+        self._journal.undo_with(partial(self.set_node, key, old))
+        self._touched_services.pop(key, None)
+        if old is not None and old.id and self._node_of_id.get(fold(old.id)) == key:
+            del self._node_of_id[fold(old.id)]
+        if node is not None and node.id:
+            self._node_of_id[fold(node.id)] = key
+        services = self.services_on(key)
+        assert node is not None or not services, "services go before their node"
+        if old is None or node is None:
+            note_node(self.effects, old, node)
+        if node is None:
+            self.sessions.lose((key, ""))
+        self._touch(NODES, node_key(key))
+        self._touch(Topic(TopicKind.NODE, key), NODE_ENTRY_KEY)
+        for each in (old, node):
+            if each is not None:
+                for service in services:
+                    self._touch(Topic(TopicKind.SERVICE, fold(service.name)), instance_key(each.name, service.id))
+        self.nodes.set(key, node)
+
+    def set_coordinate(self, key: str, coordinate: Coordinate | None) -> None:
+        """Sets the coordinate of an existing node. No topic shows coordinates."""
+        node = self.nodes.get(key)
+        assert node is not None, "a coordinate needs its node"
+        self._journal.undo_with(partial(self.set_coordinate, key, node.coordinate))
+        self.nodes.set(key, replace(node, coordinate=coordinate))
+
+    def set_service(self, key: Key, service: Service | None) -> None:
+        """Stores a service on an existing node. None removes the service; its checks must be removed before."""
+        old = self.services.get(key)
+        self._journal.undo_with(partial(self.set_service, key, old))
+        self._touched_services.pop(key[0], None)
+        node = self.nodes.get(key[0])
+        assert node is not None, "a service needs its node"
+        keeps_name = old is not None and service is not None and (old.name, old.id) == (service.name, service.id)
+        for each in (service,) if keeps_name else (old, service):
+            if each is not None:
+                self._touch(Topic(TopicKind.NODE, key[0]), node_service_key(each.id))
+                self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
+        self._change_name_use(old, service)
+        before, after = None if old is None else fold(old.name), None if service is None else fold(service.name)
+        if old is None or service is None or old.name != service.name:
+            note_service(self.effects, self.faults, node, key, old, service)
+        if before != after:
+            _move(self._instances, before, after, key)
+        self.services.set(key, service)
+
+    def set_check(self, key: Key, check: Check | None) -> None:
+        """Stores a check of an existing node or service. None removes the check."""
+        old = self.checks.get(key)
+        self._journal.undo_with(partial(self.set_check, key, old))
+        if check is None or check.status is HealthStatus.CRITICAL:
+            self.sessions.lose(key)
+        before = None if old is None else (key[0], fold(old.service_id))
+        after = None if check is None else (key[0], fold(check.service_id))
+        if after is not None:
+            self._touch_check(after, old if before == after else None, check)
+        if before != after:
+            if before is not None:
+                self._touch_check(before, old, None)
+            _move(self._checks_of, before, after, key)
+        if old is None or check is None or old.status is not check.status:
+            if old is not None:
+                self._checks_in[old.status].remove(key)
+            if check is not None:
+                self._checks_in[check.status].add(key)
+        self.checks.set(key, check)
+
+    def commit(self) -> Touched:
+        """Keeps all changes since the last commit, and returns what they touched. ``effects`` and ``KeyStore.commit`` return more, if they
+        are called before."""
+        self.keys.forget_changes()
+        self._touched_services.clear()
+        if self.effects:
+            self.effects = []
+        return self._journal.commit()
+
+    def rollback(self) -> None:
+        """Undoes all changes since the last commit."""
+        self._journal.rollback()
+        self.effects = []
+        self._touched_services.clear()
+        self.keys.forget_changes()
+        self.sessions.take_lost()
+
+    # --- internal ---
+
+    def _touch_check(self, owner: Key, old: Check | None, new: Check | None) -> None:
+        """Notes what a change of a check touches, and its effect. Both records, if there are two, belong to ``owner``: a service, or the
+        node if the ID is empty."""
+        node = self.nodes.get(owner[0])
+        assert node is not None, "a check needs its node"
+        for check in (old, new):
+            if check is not None:
+                entry = check_key(check.node, check.check_id)
+                self._touch(Topic(TopicKind.NODE, owner[0]), node_check_key(check.check_id))
+                self._touch(ANY_CHECKS, entry)
+                self._touch(_STATE_TOPICS[check.status], entry)
+        services = None if owner[1] else self._touched_services.get(owner[0])
+        if services is None:
+            if owner[1]:
+                services = [service] if (service := self.services.get(owner)) is not None else []
+            else:
+                services = self._touched_services[owner[0]] = self.services_on(owner[0])
+            for each in services:
+                self._touch(Topic(TopicKind.SERVICE, fold(each.name)), instance_key(node.name, each.id))
+        if (old is not None and old.status is not CHECK_PASSING) or (new is not None and new.status is not CHECK_PASSING):
+            note_check(self.effects, self.faults, node, owner, old, new, services)
+
+    def _change_name_use(self, old: Service | None, new: Service | None) -> None:
+        if old is not None and new is not None and old.name == new.name:
+            if old.tags != new.tags and self.name_uses[old.name].change(set(old.tags), set(new.tags)):
+                self._touch(SERVICES, old.name)
+            return
+        if old is not None:
+            use = self.name_uses[old.name]
+            use.change(set(old.tags), set())
+            use.instances -= 1
+            if not use.instances:
+                del self.name_uses[old.name]
+            self._touch(SERVICES, old.name)
+        if new is not None:
+            use = self.name_uses.setdefault(new.name, NameUse())
+            use.change(set(), set(new.tags))
+            use.instances += 1
+            self._touch(SERVICES, new.name)
+
+
+def without_coordinate(node: Node | None) -> Node | None:
+    """The node without its coordinate; the identical object if it has none."""
+    return node if node is None or node.coordinate is None else replace(node, coordinate=None)
+
+
+def _move(index: dict[K, SortedList[Key]], before: K | None, after: K | None, key: Key) -> None:
+    """Moves the key from the list at ``before`` to the list at ``after``. None stands for no list."""
+    if before is not None:
+        keys = index[before]
+        keys.remove(key)
+        if not keys:
+            del index[before]
+    if after is not None:
+        keys = index.get(after) or index.setdefault(after, SortedList())
+        keys.add(key)

@@ -1,0 +1,239 @@
+"""The types of topics that clients can watch (``TopicKind`` in catalog_stream.proto): one row for each in ``TOPICS``.
+
+A new type needs a number in the contract and in ``TopicKind``, a row here, and the notes in ``store`` that touch the topic. A new type of
+entry value also needs a row in ``rostra.common.model.proto_topics``. Snapshots store the last change of each topic, in the order of the
+rows.
+
+Topics of keys are special: their number has no limit, because every prefix is one. So their indexes are calculated from the records, and
+``watched_keys`` finds those that a change touches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.catalog.store.sorted_records import end_of_prefix
+from rostra.catalog.store.store import Store, fold, without_coordinate
+from rostra.catalog.store.tables import Key
+from rostra.catalog.store.topic_indexes import TopicIndexes
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
+from rostra.common.model.keys import key_bytes, key_text
+from rostra.common.model.topics import (
+    NODE_ENTRY_KEY,
+    SEPARATOR,
+    SERVICES,
+    Entry,
+    Topic,
+    TopicKind,
+    Value,
+    check_key,
+    instance_key,
+    node_check_key,
+    node_key,
+    node_service_key,
+)
+
+ANY: Final = "any"
+
+
+class TopicType(Struct, frozen=True):
+    """One type of topic. Names are folded."""
+
+    kind: TopicKind
+    entries: Callable[[Store, TopicIndexes, str], Iterable[Entry]]
+    """All entries of the topic with that name, in any order. The index of an entry is the last change of anything that it shows."""
+    value: Callable[[Store, str, str], Value | None]
+    """The value that the topic with that name has under a key, or None."""
+    names: Callable[[Store], Iterable[str]]
+    """Names of the topics whose last change is recorded, at the time of the call and in a fixed order."""
+    exists: Callable[[Store, str], bool] | None = None
+    """Whether the topic with that name exists. None: such topics always exist."""
+    index: Callable[[Store, str], int] | None = None
+    """Calculates the last change of the topic with that name. None: it is recorded."""
+    is_folded: bool = True
+    """Whether names are compared without case."""
+
+
+def exists(store: Store, topic: Topic) -> bool:
+    """Whether the node or service of the topic exists. Lists always exist."""
+    named = _BY_KIND[topic.kind].exists
+    return named is None or named(store, topic.name)
+
+
+def normalized(topic: Topic) -> Topic:
+    """The topic with a folded name, as the store uses it. Keys are not folded."""
+    return Topic(topic.kind, fold(topic.name)) if _BY_KIND[topic.kind].is_folded else topic
+
+
+def calculated_index(store: Store, topic: Topic) -> int | None:
+    """The last change of a topic if it is not recorded, else None."""
+    calculate = _BY_KIND[topic.kind].index
+    return None if calculate is None else calculate(store, topic.name)
+
+
+def topic_entry(store: Store, topic: Topic, key: str, index: int) -> Entry:
+    """The present entry of the topic under that key, which changed at ``index``. Its value is None if it was removed."""
+    return Entry(key, index, _BY_KIND[topic.kind].value(store, topic.name, key))
+
+
+def topic_entries(store: Store, indexes: TopicIndexes, topic: Topic) -> list[Entry]:
+    """All entries of the topic, in order of key."""
+    return sorted(_BY_KIND[topic.kind].entries(store, indexes, topic.name), key=lambda entry: entry.key)
+
+
+def key_entries(store: Store, indexes: TopicIndexes, topic: Topic) -> Iterator[Entry]:
+    """The present entries of a topic of keys, in order. They are read from a capture of the state, one by one."""
+    return iter(_BY_KIND[topic.kind].entries(store, indexes, topic.name))
+
+
+def capture_topics(store: Store) -> Iterator[Topic]:
+    """All topics that exist at the time of the call, in a fixed order. The iterator sorts them in parts, not all at once."""
+    names = [(row.kind, row.names(store)) for row in TOPICS]
+    return (Topic(kind, name) for kind, of_kind in names for name in of_kind)
+
+
+def checks_in(store: Store, state: str) -> Iterable[Check]:
+    """Checks in that state; all checks for ``any``, and none for an unknown state."""
+    if state == ANY:
+        return store.checks
+    try:
+        return store.checks_in(HealthStatus(state))
+    except ValueError:
+        return ()
+
+
+# --- nodes, services: the lists ---
+
+
+def _nodes(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    return (Entry(node_key(node.name), node.modify_index, without_coordinate(node)) for node in store.nodes)
+
+
+def _services(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    latest = indexes.of(SERVICES)
+    for summary in store.summaries():
+        index = indexes.of(Topic(TopicKind.SERVICE, fold(summary.name)))
+        yield Entry(summary.name, min(index, latest), summary)
+
+
+# --- checks:STATE ---
+
+
+def _checks(store: Store, indexes: TopicIndexes, state: str) -> Iterator[Entry]:
+    return (Entry(check_key(check.node, check.check_id), check.modify_index, check) for check in checks_in(store, state))
+
+
+def _check(store: Store, state: str, key: str) -> Check | None:
+    check = store.checks.get(_folded(key))
+    if check is None or check_key(check.node, check.check_id) != key:
+        return None
+    return check if state in (ANY, check.status.value) else None
+
+
+# --- service:NAME ---
+
+
+def _instances(store: Store, indexes: TopicIndexes, service: str) -> Iterator[Entry]:
+    for instance in store.instances(service):
+        yield Entry(instance_key(instance.node.name, instance.service.id), _instance_index(instance), instance)
+
+
+def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:
+    instance = store.instance(_folded(key))
+    if instance is None or instance_key(instance.node.name, instance.service.id) != key:
+        return None
+    return instance if fold(instance.service.name) == service else None
+
+
+def _instance_index(instance: ServiceInstance) -> int:
+    """The highest modify index of the instance, its node and its checks."""
+    checks = max((check.modify_index for check in instance.checks), default=0)
+    return max(instance.node.modify_index, instance.service.modify_index, checks)
+
+
+def _service_names(store: Store) -> Iterator[str]:
+    """Sorts the names when the first one is requested."""
+    names = list(store.name_uses)
+
+    def in_order() -> Iterator[str]:
+        yield from sorted({fold(name) for name in names})
+
+    return in_order()
+
+
+# --- node:NAME ---
+
+
+def _on_node(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    node = store.node(name)
+    if node is not None:
+        yield Entry(NODE_ENTRY_KEY, node.modify_index, node)
+        yield from (Entry(node_service_key(each.id), each.modify_index, each) for each in store.services_on(name))
+        yield from (Entry(node_check_key(each.check_id), each.modify_index, each) for each in store.checks_on(name))
+
+
+def _one_on_node(store: Store, node: str, key: str) -> Node | Service | Check | None:
+    kind, _, name = key.partition(SEPARATOR)
+    if kind == "service":
+        service = store.services.get((node, fold(name)))
+        return service if service is not None and service.id == name else None
+    if kind == "check":
+        check = store.checks.get((node, fold(name)))
+        return check if check is not None and check.check_id == name else None
+    return store.node(node)
+
+
+# --- key:KEY, keys:PREFIX, sessions ---
+
+
+def _key(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    record = store.keys.get(key_bytes(name))
+    return iter(() if record is None else (Entry(name, record.modify_index, record),))
+
+
+def _keys(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    """The entries at the time of the call."""
+    prefix = key_bytes(name)
+    parts = store.keys.below(prefix).parts(prefix, end_of_prefix(prefix))
+    return (Entry(key_text(record.key), record.modify_index, record) for part in parts for record in part)
+
+
+def _sessions(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]:
+    return (Entry(session.id, session.modify_index, session) for session in store.sessions)
+
+
+def _folded(key: str) -> Key:
+    node, _, name = key.partition(SEPARATOR)
+    return fold(node), fold(name)
+
+
+TOPICS: Final[Sequence[TopicType]] = (
+    TopicType(TopicKind.NODES, _nodes, lambda store, name, key: store.node(key), lambda store: ("",)),
+    TopicType(TopicKind.SERVICES, _services, lambda store, name, key: store.summary(key), lambda store: ("",)),
+    TopicType(TopicKind.CHECKS, _checks, _check, lambda store: (ANY, *(status.value for status in HealthStatus))),
+    TopicType(TopicKind.SERVICE, _instances, _instance, _service_names, Store.has_instances),
+    TopicType(TopicKind.NODE, _on_node, _one_on_node, lambda store: store.nodes.keys(), lambda store, name: name in store.nodes),
+    TopicType(
+        TopicKind.KEY,
+        _key,
+        lambda store, name, key: store.keys.get(key_bytes(key)),
+        lambda store: (),
+        index=lambda store, name: store.keys.index_of(key_bytes(name)),
+        is_folded=False,
+    ),
+    TopicType(
+        TopicKind.KEYS,
+        _keys,
+        lambda store, name, key: store.keys.get(key_bytes(key)),
+        lambda store: (),
+        index=lambda store, name: store.keys.index_below(key_bytes(name)),
+        is_folded=False,
+    ),
+    TopicType(TopicKind.SESSIONS, _sessions, lambda store, name, key: store.sessions.get(key), lambda store: ("",)),
+    TopicType(TopicKind.ACCESS, lambda store, indexes, name: (), lambda store, name, key: None, lambda store: ("",)),
+    TopicType(TopicKind.QUERIES, lambda store, indexes, name: (), lambda store, name, key: None, lambda store: ("",)),
+)
+_BY_KIND: Final = {each.kind: each for each in TOPICS}

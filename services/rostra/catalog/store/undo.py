@@ -1,0 +1,45 @@
+"""What the current command has changed so far: the topics that it touched, and how to undo it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TypeAlias
+
+from rostra.common.model.topics import Topic
+
+Touched: TypeAlias = Mapping[Topic, Mapping[str, None]]
+"""Topics with the keys of the entries that were added, changed or removed."""
+
+
+class Journal:
+    """The notes of all tables of a store. A table notes the reverse of each change before it makes it."""
+
+    __slots__ = ("_touched", "_undo")
+
+    def __init__(self) -> None:
+        self._touched: dict[Topic, dict[str, None]] = {}
+        self._undo: list[Callable[[], None]] = []
+
+    def undo_with(self, step: Callable[[], None]) -> None:
+        """Notes the reverse of a change."""
+        self._undo.append(step)
+
+    def touch(self, topic: Topic, key: str) -> None:
+        """Notes that an entry of a topic changes."""
+        keys = self._touched.get(topic)
+        if keys is None:
+            keys = self._touched[topic] = {}
+        keys[key] = None
+
+    def commit(self) -> Touched:
+        """Forgets how to undo the changes, and returns what they touched."""
+        touched, self._touched = self._touched, {}
+        self._undo.clear()
+        return touched
+
+    def rollback(self) -> None:
+        """Undoes all changes since the last commit."""
+        undo, self._undo = self._undo, []
+        for step in reversed(undo):
+            step()
+        self.commit()

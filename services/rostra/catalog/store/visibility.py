@@ -1,0 +1,115 @@
+"""What a caller may see of the catalog. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, TypeAlias
+
+from rostra.catalog.store.store import Store
+from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.keys import key_bytes, rule_name
+from rostra.common.model.sessions import Session
+from rostra.common.model.topics import Entry, Topic, TopicKind
+
+READ: Final = Level.READ
+CATALOG: Final = (Resource.NODE, Resource.SERVICE)
+SESSIONS: Final = (Resource.SESSION,)
+KEYS: Final = (Resource.KEY,)
+
+
+def sees_node(caller: Caller, node: str) -> bool:
+    return caller.allows(Resource.NODE, READ, node)
+
+
+def sees_service(caller: Caller, node: str, service: str) -> bool:
+    """Whether the caller may see the instances of a service on that node."""
+    return caller.allows(Resource.SERVICE, READ, service) and caller.allows(Resource.NODE, READ, node)
+
+
+def sees_check(caller: Caller, check: Check) -> bool:
+    """A check of a service is as visible as its service."""
+    return sees_service(caller, check.node, check.service_name) if check.service_id else sees_node(caller, check.node)
+
+
+def sees_key(caller: Caller, key: bytes) -> bool:
+    return caller.allows(Resource.KEY, READ, rule_name(key))
+
+
+def lists_key(caller: Caller, key: bytes) -> bool:
+    """Whether the caller may learn of a key that it has not named."""
+    return caller.allows(Resource.KEY, caller.list_level, rule_name(key))
+
+
+def visible_set(caller: Caller, resources: tuple[Resource, ...]) -> str:
+    """Names what the caller may see of these resources; empty: everything."""
+    name = caller.visible_set(*resources)
+    return "" if name == unrestricted().visible_set(*resources) else name
+
+
+def limited(topic: Topic, caller: Caller) -> Topic:
+    """The topic as the caller may see it."""
+    return Topic(topic.kind, topic.name, visible_set(caller, _VISIBLE[topic.kind][0]))
+
+
+def shows(topic: Topic, entry: Entry, caller: Caller, store: Store) -> bool:
+    """Whether the caller may see this entry of a topic. The entry has a value, unless it is a key."""
+    return _VISIBLE[topic.kind][1](caller, store, topic.name, entry)
+
+
+def _shows_node(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return isinstance(entry.value, Node) and sees_node(caller, entry.value.name)
+
+
+def _shows_summary(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return isinstance(entry.value, ServiceSummary) and caller.allows(Resource.SERVICE, READ, entry.value.name)
+
+
+def _shows_instance(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return isinstance(entry.value, ServiceInstance) and sees_service(caller, entry.value.node.name, entry.value.service.name)
+
+
+def _shows_on_node(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    node = store.node(name)
+    if node is None or not sees_node(caller, node.name):
+        return False
+    match entry.value:
+        case Service():
+            return sees_service(caller, node.name, entry.value.name)
+        case Check():
+            return sees_check(caller, entry.value)
+        case _:
+            return isinstance(entry.value, Node)
+
+
+def _shows_check(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return isinstance(entry.value, Check) and sees_check(caller, entry.value)
+
+
+def _shows_key(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return sees_key(caller, key_bytes(entry.key))
+
+
+def _shows_session(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return isinstance(entry.value, Session) and caller.allows(Resource.SESSION, READ, entry.value.node)
+
+
+def _shows_nothing(caller: Caller, store: Store, name: str, entry: Entry) -> bool:
+    return False
+
+
+_Shows: TypeAlias = Callable[[Caller, Store, str, Entry], bool]
+_VISIBLE: Final[Mapping[TopicKind, tuple[tuple[Resource, ...], _Shows]]] = {
+    TopicKind.NODES: (CATALOG, _shows_node),
+    TopicKind.SERVICES: (CATALOG, _shows_summary),
+    TopicKind.SERVICE: (CATALOG, _shows_instance),
+    TopicKind.NODE: (CATALOG, _shows_on_node),
+    TopicKind.CHECKS: (CATALOG, _shows_check),
+    TopicKind.KEY: (KEYS, _shows_key),
+    TopicKind.KEYS: (KEYS, _shows_key),
+    TopicKind.SESSIONS: (SESSIONS, _shows_session),
+    TopicKind.ACCESS: ((), _shows_nothing),
+    TopicKind.QUERIES: ((), _shows_nothing),
+}
+"""For each type of topic: the resources on whose rights its entries depend, and whether a caller may see an entry."""

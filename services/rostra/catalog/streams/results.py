@@ -1,0 +1,102 @@
+"""Collects the results of a Write stream, and sends all that are ready as one batch.
+
+A pending write is a small object here, not a task. So a thousand pending writes cost a thousand small objects and one wake-up of the
+stream.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.driver.command_writer import Waiter
+from rostra.common.rpc.status import detail_from_error
+from rostra.v1 import catalog_stream_pb2
+
+MAX_WRITES: Final = 4096
+"""Most pending writes of one stream. Further ones are not read from the stream until others complete; flow control then stops the
+client."""
+
+
+class StreamWrite:
+    """A pending write of the stream."""
+
+    __slots__ = ("_results", "_sequence", "waiter")
+
+    def __init__(self, results: StreamResults, sequence: int) -> None:
+        self._results = results
+        self._sequence = sequence
+        self.waiter: Waiter | None = None
+
+    def end(self, outcome: CommandOutcome) -> None:
+        """Completes the write with its log index, or with an error."""
+        if outcome.error is None:
+            told = self._results.tell_watch(outcome.index)
+            result = catalog_stream_pb2.WriteResult(sequence=self._sequence, index=outcome.index, watch_told=told)
+        else:
+            result = catalog_stream_pb2.WriteResult(sequence=self._sequence, error=detail_from_error(outcome.error))
+        self._results.end(self, result)
+
+
+class StreamResults:
+    """The pending writes and results of one stream.
+
+    Calls ``leave`` for every write that is still pending when the stream ends. Calls ``tell_watch`` with each applied index before the
+    result is sent, so that the client's Watch stream usually shows the write first. ``tell_watch`` returns whether the client has such a
+    stream."""
+
+    def __init__(self, leave: Callable[[Waiter], None], tell_watch: Callable[[int], bool]) -> None:
+        self._leave = leave
+        self.tell_watch = tell_watch
+        self._under_way: dict[StreamWrite, None] = {}
+        self._results: list[catalog_stream_pb2.WriteResult] = []
+        self._changed = asyncio.Event()
+        self._has_room = asyncio.Event()
+        self._no_more = False
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the stream has ``MAX_WRITES`` pending writes."""
+        return len(self._under_way) >= MAX_WRITES
+
+    async def room(self) -> None:
+        """Waits until a write completes."""
+        self._has_room.clear()
+        await self._has_room.wait()
+
+    def begin(self, sequence: int) -> StreamWrite:
+        """Adds a pending write."""
+        write = StreamWrite(self, sequence)
+        self._under_way[write] = None
+        return write
+
+    def end(self, write: StreamWrite, result: catalog_stream_pb2.WriteResult) -> None:
+        """Removes a pending write, and queues its result."""
+        self._under_way.pop(write, None)  # a cancelled task may end its write after ``leave``
+        self._results.append(result)
+        self._changed.set()
+        self._has_room.set()
+
+    def no_more(self) -> None:
+        """Tells that the client has sent its last write."""
+        self._no_more = True
+        self._changed.set()
+
+    async def take(self) -> list[catalog_stream_pb2.WriteResult] | None:
+        """Waits for results and returns all since the last call. Returns None after the last write is answered."""
+        while not self._results:
+            if self._no_more and not self._under_way:
+                return None
+            self._changed.clear()
+            await self._changed.wait()
+        results, self._results = self._results, []
+        return results
+
+    def leave(self) -> None:
+        """Gives up all pending writes after the end of the stream."""
+        for write in self._under_way:
+            if write.waiter is not None:
+                self._leave(write.waiter)
+        self._under_way.clear()

@@ -1,0 +1,25 @@
+"""What the services share. Nothing here imports a service.
+
+Packages, each of which imports only those above it:
+
+``model``           values, and their protobuf messages
+``access``          rules, permissions, and what a caller may do
+``rpc``             gRPC channels, doors, deadlines
+``filters``         filter expressions
+``backup``          the format of backup files
+``config``          the settings. Only the programs import it: a service gets settings of its own
+``role_clients``    a client for each contract in ``rostra.v1``
+``telemetry``       logs and metrics
+``tls``             certificates for channels and doors
+``views``           copies of catalog topics in each process, kept up to date
+
+Single modules:
+
+``listening``       binds sockets; ``accepting`` limits their connections
+``client_tls``      TLS contexts for clients
+``durable``         writes files that survive a power failure; ``locks`` locks their folder
+``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
+``patterns``        regular expressions, with ``groups``
+``terminal``        the width of the terminal
+``process_limits``  umask and limit of open files
+"""

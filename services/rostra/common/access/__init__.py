@@ -1,0 +1,21 @@
+"""Access control without I/O: what the policies of a token allow.
+
+``levels``       resources, and levels of access to them
+``rules``        reads the text of a policy
+``identities``   templated policies, among them service and node identities
+``permissions``  merges policies, decides and explains, and names what may be seen
+``scope``        the decisions about the names of one resource; ``ranges`` finds each by one binary search
+``grants``       the permissions of a token, from its policies, roles and identities
+``questions``    asks permissions about one name or prefix; ``proto`` has questions and verdicts as messages
+``caller``       who a request acts for
+``operations``   the rights that operations through gossip need
+``modes``        off, report or on: what processes compare
+"""
+
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions, Policy
+from rostra.common.access.rules import Rule, Rules, read_rules
+from rostra.common.access.scope import Decision, Scope
+
+__all__ = ["Caller", "Decision", "Level", "Permissions", "Policy", "Resource", "Rule", "Rules", "Scope", "read_rules"]

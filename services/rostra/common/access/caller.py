@@ -1,0 +1,123 @@
+"""Who a request acts for, and what that token allows."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from functools import cache
+from typing import Final
+
+from rostra.common.access.levels import WHOLE, Level, Resource
+from rostra.common.access.permissions import Permissions, Policy
+from rostra.common.access.rules import Rule
+from rostra.errors import PermissionDenied
+
+UNKNOWN_TOKEN: Final = "ACL not found"  # noqa: S105 (an error text)
+MAX_SHOWN: Final = 1024
+"""Most characters of a name in an error."""
+_IN_CATALOG: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.QUERY, Resource.SERVICE, Resource.SESSION)
+
+
+class Caller:
+    """``accessor_id`` names the token. Every decision about a request is made by one of these methods. ``may_write_all``: it may write
+    everything in the catalog, so a write needs no closer look. ``list_level`` is what it needs on a key to learn its name: ``LIST`` under
+    the key list policy, which only the catalog knows."""
+
+    __slots__ = ("accessor_id", "list_level", "may_write_all", "permissions")
+
+    def __init__(self, accessor_id: str, permissions: Permissions, list_level: Level = Level.READ) -> None:
+        self.accessor_id = accessor_id
+        self.list_level = list_level
+        self.permissions = permissions
+        self.may_write_all = all(permissions[resource].allows_all("", Level.WRITE) for resource in _IN_CATALOG)
+
+    def __repr__(self) -> str:
+        return f"Caller({self.accessor_id!r})"
+
+    def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
+        """Whether ``level`` is granted on this name."""
+        return self.permissions.allows(resource, level, name)
+
+    def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
+        """Whether ``level`` is granted on every name that begins with ``prefix``."""
+        return self.permissions[resource].allows_all(prefix, level)
+
+    def allows_any(self, resource: Resource, level: Level) -> bool:
+        """Whether ``level`` is granted on at least one name."""
+        return self.permissions[resource].highest().level >= level
+
+    def require(self, resource: Resource, level: Level, name: str = "") -> None:
+        """Raises ``PermissionDenied`` if ``level`` is not granted on this name."""
+        if not self.allows(resource, level, name):
+            raise PermissionDenied(self.refusal(resource, level, name))
+
+    def require_all(self, resource: Resource, level: Level, prefix: str) -> None:
+        """Raises ``PermissionDenied`` if ``level`` is not granted on every name that begins with ``prefix``."""
+        if not self.allows_all(resource, level, prefix):
+            raise PermissionDenied(self.refusal(resource, level, prefix) + " and all names that begin with it")
+
+    def visible_set(self, *resources: Resource) -> str:
+        """Names what may be read and listed of these resources. Callers with the same one may share an answer."""
+        name = self.permissions.visible_set(*resources)
+        return name + self.permissions.listable_set() if self.list_level is Level.LIST and Resource.KEY in resources else name
+
+    def refusal(self, resource: Resource, level: Level, name: str | None = "") -> str:
+        """The text of an error. Clients match its first two words. ``name`` is None if the caller must not learn it."""
+        shown = (name or "")[:MAX_SHOWN].encode(errors="replace").decode()  # a key need not be text
+        on = "" if resource in WHOLE or name is None else f" on {json.dumps(shown, ensure_ascii=False)}"
+        return f"Permission denied: token with AccessorID '{self.accessor_id}' lacks permission '{resource}:{level.word}'{on}"
+
+
+class ReportingCaller(Caller):
+    """Is allowed everything but what its token may not do with access control itself: a token that anyone created would stay valid after
+    report mode. ``report`` gets a line for each right that is missing."""
+
+    __slots__ = ("_report",)
+
+    def __init__(self, accessor_id: str, permissions: Permissions, report: Callable[[str], None], list_level: Level = Level.READ) -> None:
+        super().__init__(accessor_id, permissions, list_level)
+        self._report = report
+
+    def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
+        if super().allows(resource, level, name):
+            return True
+        self._report(self.refusal(resource, level, name))
+        return resource is not Resource.ACL
+
+    def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
+        if not super().allows_all(resource, level, prefix):
+            self._report(self.refusal(resource, level, prefix))
+        return True
+
+    def allows_any(self, resource: Resource, level: Level) -> bool:
+        return resource is not Resource.ACL or super().allows_any(resource, level)
+
+    def visible_set(self, *resources: Resource) -> str:
+        return unrestricted().visible_set(*resources)
+
+
+class JointCaller(Caller):
+    """A token whose secret has further rights in this process. It is allowed what ``token`` or ``further`` is."""
+
+    __slots__ = ("_further", "_token")
+
+    def __init__(self, token: Caller, further: Caller) -> None:
+        super().__init__(token.accessor_id, token.permissions)
+        self._token = token
+        self._further = further
+
+    def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
+        return self._further.allows(resource, level, name) or self._token.allows(resource, level, name)
+
+    def allows_all(self, resource: Resource, level: Level, prefix: str) -> bool:
+        return self._further.allows_all(resource, level, prefix) or self._token.allows_all(resource, level, prefix)
+
+    def visible_set(self, *resources: Resource) -> str:
+        return f"{self._token.visible_set(*resources)}+{self._further.visible_set(*resources)}"
+
+
+@cache
+def unrestricted() -> Caller:
+    """The caller of every request while access control is off."""
+    everything = [Rule(resource, "", True, Level.WRITE, Level.WRITE if resource is Resource.SERVICE else None) for resource in Resource]
+    return Caller("", Permissions([Policy("access control is off", everything)], datacenter="", default=Level.WRITE))

@@ -1,0 +1,60 @@
+"""Templated policies: rules that are made from a name. Service and node identities are two of them
+(https://developer.hashicorp.com/consul/api-docs/acl/templated-policies)."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.common.access.permissions import Policy
+from rostra.common.access.rules import read_rules
+from rostra.errors import BadRequest
+
+VARIABLE: Final = "{{.Name}}"
+SERVICE: Final = "builtin/service"
+NODE: Final = "builtin/node"
+DNS: Final = "builtin/dns"
+TEMPLATES: Final = {
+    SERVICE: """\
+service "{{.Name}}" { policy = "write" }
+service "{{.Name}}-sidecar-proxy" { policy = "write" }
+service_prefix "" { policy = "read" }
+node_prefix "" { policy = "read" }
+""",
+    NODE: """\
+node "{{.Name}}" { policy = "write" }
+service_prefix "" { policy = "read" }
+""",
+    DNS: """\
+node_prefix "" { policy = "read" }
+service_prefix "" { policy = "read" }
+query_prefix "" { policy = "read" }
+""",
+}
+"""The text of each templated policy. All except that for DNS need a name."""
+
+
+def render(template: str, name: str = "") -> str:
+    """Returns the text of a templated policy for this name. Every name is possible, also those with quotes."""
+    text = TEMPLATES.get(template)
+    if text is None:
+        raise BadRequest(f"no templated policy is called {json.dumps(template)}: there are {', '.join(TEMPLATES)}", field="TemplateName")
+    if VARIABLE in text and not name:
+        raise BadRequest(f"{template} needs a name", field="TemplateVariables.Name")
+    return text.replace(VARIABLE, json.dumps(name, ensure_ascii=False)[1:-1])
+
+
+def templated_policy(template: str, name: str = "", datacenters: Sequence[str] = ()) -> Policy:
+    """Returns the rules of a templated policy for this name."""
+    return Policy(f"{template} {name}".rstrip(), read_rules(render(template, name)).rules, datacenters)
+
+
+def service_identity(name: str, datacenters: Sequence[str] = ()) -> Policy:
+    """Lets a service register itself and its sidecar proxy, and find others."""
+    return templated_policy(SERVICE, name, datacenters)
+
+
+def node_identity(name: str, datacenter: str) -> Policy:
+    """Lets an agent register its node. An identity is valid only in the datacenter of the node."""
+    return templated_policy(NODE, name, (datacenter,))

@@ -1,0 +1,22 @@
+"""Operations on the whole cluster that an agent does through gossip, and the right that each one needs."""
+
+from __future__ import annotations
+
+import enum
+
+from rostra.common.access.levels import Level, Resource
+
+
+class GossipOperation(enum.Enum):
+    """The values are those of the contract."""
+
+    LIST_KEYS = 1
+    INSTALL_KEY = 2
+    USE_KEY = 3
+    REMOVE_KEY = 4
+    FORCE_LEAVE = 5
+
+    @property
+    def right(self) -> tuple[Resource, Level]:
+        resource = Resource.OPERATOR if self is GossipOperation.FORCE_LEAVE else Resource.KEYRING
+        return resource, Level.READ if self is GossipOperation.LIST_KEYS else Level.WRITE

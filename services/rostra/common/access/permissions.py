@@ -1,0 +1,117 @@
+"""Decides what the policies of a token allow together.
+
+1. The rules of all policies that are valid in this datacenter count.
+2. A rule for the exact name decides. If there is none, the rule with the longest matching prefix does. Prefixes are plain text, not paths.
+3. If several rules have the same name and form, deny beats write, write beats list, and list beats read.
+4. If no rule matches, the default policy decides. It never grants access to ``acl``.
+
+Rules for services also decide about intentions, by their destination. If no rule with the name sets ``intentions``, the level of the
+service counts, but grants at most read.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.rules import Rule
+from rostra.common.access.scope import Decision, Scope
+from rostra.errors import BadRequest
+
+MAX_RULES: Final = 16_384
+"""Most rules of all policies of a token together."""
+_STRONGEST_FIRST: Final = (Level.DENY, Level.WRITE, Level.LIST, Level.READ)
+
+
+class Policy(Struct, frozen=True):
+    """Rules under the name that explanations use. If ``datacenters`` is empty, the policy is valid in all."""
+
+    name: str
+    rules: Sequence[Rule]
+    datacenters: Sequence[str] = ()
+
+
+class Permissions:
+    """What a token may do in one datacenter. Immutable."""
+
+    __slots__ = ("_listable_set", "_scopes", "_visible_sets")
+
+    def __init__(self, policies: Iterable[Policy], *, datacenter: str, default: Level) -> None:
+        """``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow". Raises ``BadRequest`` if the policies have
+        more than ``MAX_RULES`` rules."""
+        self._visible_sets: dict[tuple[Resource, ...], str] = {}
+        self._listable_set: str | None = None
+        valid = [policy for policy in policies if not policy.datacenters or datacenter in policy.datacenters]
+        if (count := sum(len(policy.rules) for policy in valid)) > MAX_RULES:
+            raise BadRequest(f"the policies of a token have at most {MAX_RULES} rules together, not {count}", field="Policies")
+        rules: dict[Resource, dict[tuple[str, bool], list[Decision]]] = {resource: {} for resource in Resource}
+        for policy in valid:
+            for rule in policy.rules:
+                same = rules[rule.resource].setdefault((rule.name, rule.is_prefix), [])
+                same.append(Decision(rule.level, policy.name, rule))
+        merged = {resource: {key: _strongest(same) for key, same in named.items()} for resource, named in rules.items()}
+        merged[Resource.INTENTION] = {key: _about_intentions(same) for key, same in rules[Resource.SERVICE].items()}
+        for newer in (Resource.MESH, Resource.PEERING):  # policies that do not have them yet grant them with "operator"
+            merged[newer] = merged[newer] or merged[Resource.OPERATOR]
+        merged[Resource.INTENTION]["*", False] = _about_all_intentions(Scope(merged[Resource.INTENTION], Decision(default)))
+        self._scopes = {
+            resource: Scope(named, Decision(Level.DENY if resource is Resource.ACL else default)) for resource, named in merged.items()
+        }
+
+    def __getitem__(self, resource: Resource) -> Scope:
+        """Returns the decisions about the names of a resource. To filter many names, get them once."""
+        return self._scopes[resource]
+
+    def allows(self, resource: Resource, level: Level, name: str = "") -> bool:
+        """Whether ``level`` is granted on this name. A whole resource, such as ``operator``, has no names."""
+        return self._scopes[resource].allows(name, level)
+
+    def digest(self) -> str:
+        """Names everything that is granted. Two digests are equal if and only if the permissions decide every question alike, whatever
+        their rules are. Computed at each call, so keep it."""
+        return self._digest(Resource, Level.WRITE)
+
+    def visible_set(self, *resources: Resource) -> str:
+        """Names what may be read of these resources, as ``digest`` does. Tokens that differ only in what they may write have the same."""
+        known = self._visible_sets.get(resources)
+        if known is None:
+            known = self._visible_sets[resources] = self._digest(resources, Level.READ)
+        return known
+
+    def listable_set(self) -> str:
+        """Names which keys may be listed. Empty if these are all keys that may be read."""
+        if self._listable_set is None:
+            levels = (level for _, level in self._scopes[Resource.KEY].summary(Level.LIST))
+            self._listable_set = self._digest((Resource.KEY,), Level.LIST) if Level.READ in levels else ""
+        return self._listable_set
+
+    def _digest(self, resources: Iterable[Resource], highest: Level) -> str:
+        summaries = [(resource.value, self._scopes[resource].summary(highest)) for resource in sorted(set(resources))]
+        # ascii() has a spelling for every text, also for one without an encoding, and it is the same in all versions of Python.
+        return hashlib.blake2b(ascii(summaries).encode(), digest_size=16).hexdigest()
+
+
+def _strongest(same: Iterable[Decision]) -> Decision:
+    """Decides between rules with the same name and form."""
+    return min(same, key=lambda decision: _STRONGEST_FIRST.index(decision.level))
+
+
+def _about_intentions(same: Sequence[Decision]) -> Decision:
+    """Decides about intentions by the rules for a service. A rule that sets them beats those that do not, even if these deny the
+    service."""
+    explicit = [replace(one, level=one.rule.intentions) for one in same if one.rule is not None and one.rule.intentions is not None]
+    if explicit:
+        return _strongest(explicit)
+    service = _strongest(same)
+    return replace(service, level=min(service.level, Level.READ))
+
+
+def _about_all_intentions(intentions: Scope) -> Decision:
+    """Decides about an intention for all destinations, "*": writing it needs write on each of them, reading it read on any."""
+    lowest, highest = intentions.lowest(""), intentions.highest()
+    return lowest if lowest.level is Level.WRITE else replace(highest, level=min(highest.level, Level.READ))

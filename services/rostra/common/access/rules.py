@@ -1,0 +1,201 @@
+"""Reads the text of a policy, in HCL version 1 or JSON.
+
+The beginnings of the error texts are Consul's, because clients compare them: ``Failed to parse ACL rules: At LINE:COLUMN:`` and
+``Invalid FORM policy:``. There are differences from Consul:
+
+- A misspelt resource or field is refused. In Consul it silently grants nothing.
+- Resources and fields that resemble no known one are accepted with a warning, because a policy may be written for a newer version.
+- Text after the end of a JSON policy is refused. Consul ignores it, so that a rule there has no effect.
+- ``operator = "READ"`` grants read. In Consul it grants nothing: upper case works only in blocks.
+- ``key { policy = "write" }``, a block without a name, grants nothing. In Consul it grants write on the key "policy".
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Final, NoReturn
+
+from msgspec import Struct
+
+from rostra.common.access.levels import NAMED, WHOLE, Level, Resource
+from rostra.common.document import Node, SyntaxProblem, Table, read_hcl
+from rostra.errors import BadRequest
+
+MAX_LENGTH: Final = 1 << 17
+"""Most characters of a policy."""
+MAX_RULES: Final = 4096
+"""Most rules of a policy."""
+MAX_WARNINGS: Final = 20
+
+_FORMS: Final = {f"{resource}{ending}": (resource, bool(ending)) for resource in NAMED for ending in ("", "_prefix")}
+"""The words that begin a rule for names, with their resource and ``is_prefix``."""
+_WORDS: Final = sorted({*_FORMS, *WHOLE})
+_FIELDS: Final = ["policy", "intentions"]
+_SHOWN_MAX: Final = 128
+_LOOSE_JSON: Final = re.compile(r'"(?:[^"\\]|\\.)*+"?|(?P<comma>,(?=\s*+(?:[}\]]|\Z)))|(?P<open>[{\[])|(?P<close>[}\]])', re.DOTALL)
+
+
+class Rule(Struct, frozen=True):
+    """Grants ``level`` on one name, or on all names that begin with ``name``. A rule for a whole resource has the empty prefix."""
+
+    resource: Resource
+    name: str
+    is_prefix: bool
+    level: Level
+    intentions: Level | None = None
+    """The level for intentions whose destination is the service. None: not set. Only rules for services have it."""
+    line: int = 0
+
+    def __str__(self) -> str:
+        if self.resource in WHOLE:
+            return f'{self.resource} = "{self.level.word}"'
+        form = f"{self.resource}_prefix" if self.is_prefix else self.resource.value
+        intentions = "" if self.intentions is None else f', intentions = "{self.intentions.word}"'
+        return f'{form} {_quoted(self.name)} {{ policy = "{self.level.word}"{intentions} }}'
+
+
+class Rules(Struct, frozen=True):
+    """The content of a policy. Each warning is a line that names its place; the policy is valid nevertheless."""
+
+    rules: tuple[Rule, ...]
+    warnings: tuple[str, ...] = ()
+
+
+def read_rules(text: str) -> Rules:
+    """Reads a policy. Raises ``BadRequest`` if it is invalid. The longest texts take up to 0.5 s: read them in a thread."""
+    if len(text) > MAX_LENGTH:
+        raise BadRequest(f"Failed to parse ACL rules: the text is longer than {MAX_LENGTH} characters", field="Rules")
+    try:
+        table = read_hcl(_strict_json(text) if text.lstrip().startswith("{") else text)
+    except SyntaxProblem as problem:
+        raise BadRequest(
+            f"Failed to parse ACL rules: At {problem.line}:{problem.column}: {_printable(str(problem))}", field="Rules"
+        ) from None
+    return _Reader().read(table)
+
+
+def _strict_json(text: str) -> str:
+    """Makes valid JSON of what Consul accepts: the last brackets may be missing, and a comma may follow the last item. All positions stay
+    the same."""
+    missing: list[str] = []
+
+    def repair(found: re.Match[str]) -> str:
+        if found["open"]:
+            missing.append("}" if found["open"] == "{" else "]")
+        elif found["close"] and missing:
+            missing.pop()
+        return " " if found["comma"] else found[0]
+
+    return _LOOSE_JSON.sub(repair, text) + "".join(reversed(missing))
+
+
+class _Reader:
+    """Collects the rules and warnings of one policy."""
+
+    def __init__(self) -> None:
+        self._rules: list[Rule] = []
+        self._whole: dict[Resource, Rule | None] = {}
+        self._warnings: list[str] = []
+
+    def read(self, table: Table) -> Rules:
+        for written, node in table.entries:
+            word = written.lower()
+            if word in _FORMS:
+                self._read_named(word, node)
+            elif word in WHOLE:
+                self._read_whole(Resource(word), node)
+            else:
+                self._take_unknown(node, written, _WORDS, "a resource that rostra knows", "it grants nothing")
+        rules = (*self._rules, *(rule for rule in self._whole.values() if rule is not None))
+        return Rules(rules, tuple(self._warnings))
+
+    def _read_whole(self, resource: Resource, node: Node) -> None:
+        """Reads ``operator = "read"``. If it is given twice, the last one counts, as in Consul. An empty level means "not set"."""
+        level = _level(node, resource, f"{resource} policy") if node.value not in (None, "") else None
+        self._whole[resource] = None if level is None else Rule(resource, "", True, level, line=node.line)
+
+    def _read_named(self, form: str, node: Node) -> None:
+        """Reads ``key "a" { ... }`` and its forms in JSON: ``{"key": {"a": {...}}}``, with a list around each inner object or without."""
+        for table in _tables(node, f'{form} needs a name and a block: write {form} "name" {{ policy = "read" }}'):
+            for name, body in table.entries:
+                if isinstance(body.value, Table | list):
+                    for fields in _tables(body, f"expected a block after {form} {_quoted(name)}"):
+                        self._add(form, name, fields, body)
+                elif name.lower() in ("policy", "intentions"):
+                    self._warn(body, f"a {form} rule without a name grants nothing")
+                else:
+                    _refuse(body, f"{form} policy", f"{_quoted(name)} has no block")
+
+    def _add(self, form: str, name: str, table: Table, place: Node) -> None:
+        """Adds the rule with these fields. If a field is given twice, the last one counts."""
+        if len(self._rules) >= MAX_RULES:
+            _fail_to_parse(place, f"more than {MAX_RULES} rules")
+        resource, is_prefix = _FORMS[form]
+        fields = {written.lower(): node for written, node in table.entries}
+        policy = fields.pop("policy", None)
+        if policy is None:
+            _refuse(place, f"{form} policy", f"{_quoted(name)} has no policy")
+        level = _level(policy, resource, f"{form} policy")
+        intentions = None
+        if resource is Resource.SERVICE and (node := fields.pop("intentions", None)) is not None and node.value not in (None, ""):
+            intentions = _level(node, resource, f"{form} intentions policy")
+        for field, node in fields.items():
+            self._take_unknown(node, field, _FIELDS, f"a field of a {form} rule", "it has no effect")
+        self._rules.append(Rule(resource, name, is_prefix, level, intentions, place.line))
+
+    def _take_unknown(self, node: Node, written: str, known: list[str], kind: str, effect: str) -> None:
+        """Refuses a word that resembles a known one, and warns of others. Past the last warning, it saves the time to compare."""
+        if len(self._warnings) >= MAX_WARNINGS:
+            return
+        import difflib  # only a mistake pays for it
+
+        word = written.lower()[:32]
+        if word not in known and (likely := difflib.get_close_matches(word, known, n=1, cutoff=0.8)):
+            _fail_to_parse(node, f"{_quoted(written)} is not {kind} (did you mean {likely[0]}?)")
+        self._warn(node, f"{_quoted(written)} is not {kind}: {effect}")
+
+    def _warn(self, node: Node, message: str) -> None:
+        if len(self._warnings) < MAX_WARNINGS:
+            self._warnings.append(f"At {node.line}:{node.column}: {message}")
+
+
+def _tables(node: Node, expected: str) -> Iterator[Table]:
+    """Yields an object, or each object of a list."""
+    if isinstance(node.value, Table):
+        yield node.value
+    elif isinstance(node.value, list):
+        for item in node.value:
+            yield from _tables(item, expected)
+    else:
+        _fail_to_parse(node, expected)
+
+
+def _level(node: Node, resource: Resource, subject: str) -> Level:
+    """Reads a level, in any case."""
+    if isinstance(node.value, Table | list | bool):
+        _fail_to_parse(node, f'expected a text such as "read" as {subject}')
+    for level in resource.levels:
+        if isinstance(node.value, str) and node.value.lower() == level.word:
+            return level
+    given = _quoted(node.value) if isinstance(node.value, str) else "no text"
+    return _refuse(node, subject, f"{given}, expected one of {', '.join(level.word for level in resource.levels)}")
+
+
+def _refuse(node: Node, subject: str, reason: str) -> NoReturn:
+    raise BadRequest(f"Invalid {subject}: {reason} (at {node.line}:{node.column})", field="Rules")
+
+
+def _fail_to_parse(node: Node, reason: str) -> NoReturn:
+    raise BadRequest(f"Failed to parse ACL rules: At {node.line}:{node.column}: {reason}", field="Rules")
+
+
+def _quoted(text: str) -> str:
+    """Returns a text of the user on one line, shortened if it is long."""
+    return _printable(json.dumps(text if len(text) <= _SHOWN_MAX else text[:_SHOWN_MAX] + "...", ensure_ascii=False))
+
+
+def _printable(text: str) -> str:
+    """Escapes the halves of surrogate pairs, which an escape in a policy can make, and which no message can carry."""
+    return text.encode(errors="backslashreplace").decode()

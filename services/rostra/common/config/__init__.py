@@ -1,0 +1,29 @@
+"""Reads the configuration from flags, environment variables and files in Consul's style, and returns one frozen ``Settings``.
+
+``load``          entry point: reads all sources, applies the rules, reports all problems at once
+``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
+``flags``         command line and environment variables
+``files``         configuration files and folders; with ``document``, the parser of JSON and HCL
+``definitions``   services and checks in configuration files
+``values``        checks and converts one value; with ``durations``, ``300ms`` or ``1h30m``
+``raw_values``    values before the merge, with their origins, and all problems and warnings
+``merged``        merges the values of all sources
+``roles``         rules for roles, upstreams and role doors
+``etcd``          rules for a log on etcd
+``rules``         rules for node, domains, server and data folder
+``network``       rules for addresses and ports
+``templates``     address templates; with ``interfaces``, their functions, and ``machine``, the addresses of this machine
+``tls``           rules for the ``tls`` block
+``public_grpc``   rules for a gRPC port that no setting mentions
+``access``        rules for the ``acl`` block and its old names; ``audit`` has those for the ``audit`` block
+``console``       rules for the ``ui_config`` block and its old names
+``settings``      the result: typed, frozen settings for the composition
+``effective``     the effective configuration as text and JSON
+``reload``        which changes apply at a reload and which need a restart
+``help``          the text of ``-h``
+"""
+
+from rostra.common.config.load import Loaded, load
+from rostra.common.config.settings import Settings
+
+__all__ = ["Loaded", "Settings", "load"]

@@ -1,0 +1,151 @@
+"""Builds ``Settings``: reads arguments, variables and files, merges them with the defaults, derives the rest, reports all problems."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from rostra.common.config.access import settle_access
+from rostra.common.config.audit import settle_audit
+from rostra.common.config.console import settle_console
+from rostra.common.config.etcd import settle_etcd
+from rostra.common.config.files import READERS, read_files, read_fragments
+from rostra.common.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
+from rostra.common.config.key import Value
+from rostra.common.config.keys import FLAGS, SETTINGS
+from rostra.common.config.machine import Machine, this_machine
+from rostra.common.config.merged import Merged, merge
+from rostra.common.config.network import settle_addresses
+from rostra.common.config.public_grpc import settle_public_grpc
+from rostra.common.config.raw_values import Diagnostics
+from rostra.common.config.roles import check_doors, settle_roles, settle_upstreams
+from rostra.common.config.rules import check_web_origins, settle_data_dir, settle_domains, settle_identity, settle_server
+from rostra.common.config.settings import Settings
+from rostra.common.config.tls import settle_tls, warn_of_plaintext
+from rostra.common.config.values import ALL_ROLES, from_text, shown
+from rostra.errors import ConfigError
+
+HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S = 1.0, 1.0  # times raft_multiplier, as Consul documents it
+DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S = 0.035, 0.052  # measured on Consul 1.8.7: a leader after about 60 ms
+
+
+class Loaded(msgspec.Struct, frozen=True):
+    """The settings and the warnings. ``values`` and ``origins`` have the effective value and the source of each setting by its path."""
+
+    settings: Settings
+    warnings: tuple[str, ...]
+    values: Mapping[str, Value]
+    origins: Mapping[str, str]
+    given: frozenset[str]
+    """Paths that a source has set. The other values are defaults or derived."""
+
+
+def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
+    """Returns the settings for an agent, or for a single role if ``role`` is set. ``argv`` has the arguments of the command.
+
+    Precedence, lowest first: defaults, changes by ``-dev``, files and folders in the order of the command line, variables, flags, and the
+    fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host name
+    and addresses; the default is this machine, and tests pass another one.
+    """
+    assert role is None or role in ALL_ROLES, role
+    diagnostics = Diagnostics()
+    is_dev = _read(argv, environ, diagnostics)
+    merged = merge(diagnostics.values, is_dev=is_dev)
+    extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
+    if diagnostics.problems:
+        raise ConfigError([*diagnostics.problems, *diagnostics.unread])
+    settings = msgspec.convert(_nested(merged, extra), Settings)
+    return Loaded(settings, tuple(diagnostics.warnings), merged.values, merged.origins, frozenset(merged.given))
+
+
+def _read(argv: Sequence[str], environ: Mapping[str, str], diagnostics: Diagnostics) -> bool:
+    """Reads all sources in order of precedence. Returns whether ``-dev`` is set."""
+    flags = split_flags(argv, diagnostics)
+    sources, variables = split_variables(environ, diagnostics)
+    sources += flags
+    is_dev = False
+    for source in sources:
+        if source.key is FLAGS["dev"]:
+            try:
+                is_dev = from_text(source.key, source.text)
+            except ValueError as error:
+                diagnostics.problem(source.name, str(error))
+    config_format = "".join(values_of(sources, "config-format")[-1:])
+    if config_format not in ("", *READERS):
+        diagnostics.problem("-config-format", f"{shown(config_format)} is not one of {', '.join(READERS)}")
+        config_format = ""
+    read_files(sources, config_format, diagnostics)
+    read_variables(variables, diagnostics)
+    read_flags(flags, diagnostics)
+    read_fragments(values_of(flags, "hcl"), diagnostics)
+    return is_dev
+
+
+def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
+    """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
+    settle_roles(merged, role, diagnostics)
+    settle_etcd(merged, diagnostics)
+    settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
+    voters_expected = settle_server(merged, diagnostics, is_dev=is_dev)
+    by_gossip = settle_upstreams(merged, role, diagnostics)
+    check_doors(merged, role, diagnostics, is_dev=is_dev)
+    settle_identity(merged, machine, diagnostics)
+    settle_domains(merged, diagnostics)
+    check_web_origins(merged, diagnostics)
+    settle_console(merged, diagnostics)
+    settle_addresses(merged, machine, diagnostics)
+    settle_tls(merged, diagnostics)
+    public_grpc = settle_public_grpc(merged, diagnostics)
+    warn_of_plaintext(merged, diagnostics)
+    settle_access(merged, diagnostics)
+    _check_ids(merged, diagnostics)
+    multiplier = merged.values["performance.raft_multiplier"]
+    heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
+    return {
+        "dev": is_dev,
+        "ports.unasked": tuple(name for name in ("dns", "http", "grpc") if f"ports.{name}" not in merged.given),
+        "server.voters_expected": voters_expected,
+        "server.heartbeat_timeout_s": heartbeat * multiplier,
+        "server.election_timeout_s": election * multiplier,
+        "roles.catalog_by_gossip": by_gossip,
+        **public_grpc,
+        **settle_audit(merged, diagnostics),
+    }
+
+
+def _check_ids(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports duplicate IDs. Otherwise the later service or check would replace the earlier one, and a service could lose its check."""
+    seen: set[tuple[str, object]] = set()
+
+    def see(what: str, name: object, path: str) -> None:
+        if name and (what, name) in seen:
+            diagnostics.problem(merged.origins[path], f"the {what} ID {shown(name)} is defined twice")
+        seen.add((what, name))
+
+    for path in ("service", "services"):
+        for service in merged.values[path]:
+            see("service", service.get("id") or service.get("name"), path)
+            for check in service.get("checks", ()):
+                see("check", check.get("id"), path)
+    for path in ("check", "checks"):
+        for check in merged.values[path]:
+            see("check", check.get("id") or check.get("name"), path)
+
+
+def _nested(merged: Merged, extra: Mapping[str, Value]) -> dict[str, Any]:
+    """Returns all values as nested tables for ``Settings``. Joins the lists of two keys with one path (``service`` and ``services``)."""
+    by_field: dict[str, Value] = dict(extra)
+    for path, key in SETTINGS.items():
+        if key.field:
+            value = merged.values[path]
+            by_field[key.field] = by_field[key.field] + value if key.field in by_field else value
+    nested: dict[str, Any] = {}
+    for field, value in by_field.items():
+        *groups, name = field.split(".")
+        table = nested
+        for group in groups:
+            table = table.setdefault(group, {})
+        table[name] = value
+    return nested

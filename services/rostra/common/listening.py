@@ -1,0 +1,128 @@
+"""Binds the sockets of doors: TCP and UDP ports, and unix sockets with owner and permissions."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import grp
+import os
+import pwd
+import socket
+import stat
+from collections.abc import Callable
+from typing import Any, Final, NamedTuple
+
+from rostra.common.model.addresses import host_port
+from rostra.errors import AddressTaken, RostraError, Unavailable
+
+UNIX: Final = "unix://"
+"""Prefix of an address that is the path of a unix socket."""
+PATH_MAX: Final = 107  # unix(7): sun_path is 108 bytes with its end
+
+
+class Ownership(NamedTuple):
+    """Owner and permissions of a unix socket. -1 (owner, group) and None (mode) keep the system's defaults."""
+
+    user_id: int = -1
+    group_id: int = -1
+    mode: int | None = None
+
+    @classmethod
+    def of(cls, user: str, group: str, mode: str) -> Ownership:
+        """Converts names or numbers, and an octal mode. Empty strings keep the defaults. Raises ``ValueError``, which names the invalid
+        value."""
+        user_id = _identifier("user", user, lambda name: pwd.getpwnam(name).pw_uid)
+        group_id = _identifier("group", group, lambda name: grp.getgrnam(name).gr_gid)
+        try:
+            return cls(user_id, group_id, int(mode, 8) if mode else None)
+        except ValueError:
+            raise ValueError(f'mode: "{mode}" is not an octal number, as in 0660') from None
+
+    def apply(self, path: str) -> None:
+        """Sets owner and permissions of a path. Raises ``OSError``."""
+        if self.mode is not None:
+            os.chmod(path, self.mode)
+        if (self.user_id, self.group_id) != (-1, -1):
+            os.chown(path, self.user_id, self.group_id)
+
+
+AS_MADE: Final = Ownership()
+
+
+def bind_port(door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
+    """Binds a TCP or UDP port, and listens if it is TCP. Raises ``AddressTaken`` or ``Unavailable``, which name ``door``, address and
+    port."""
+    family = socket.AF_INET6 if ":" in address else socket.AF_INET
+    made = socket.socket(family, kind)
+    try:
+        if kind is socket.SOCK_STREAM:
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if reuse_port:
+            made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        if family == socket.AF_INET6:
+            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        made.bind((address, port))
+        if kind is socket.SOCK_STREAM:
+            made.listen()  # two processes can bind the port at the same time, but only one can listen
+    except OSError as error:
+        made.close()
+        raise refusal(door, host_port(address, port), error) from None
+    made.setblocking(False)
+    return made
+
+
+def bind_path(door: str, path: str, ownership: Ownership) -> socket.socket:
+    """Binds a unix socket. Clients cannot connect before the owner and permissions are set. Raises the same errors as ``bind_port``."""
+    remove_stale_socket(door, path)
+    made = socket.socket(socket.AF_UNIX)
+    try:
+        made.bind(path)
+        ownership.apply(path)
+    except OSError as error:
+        made.close()
+        raise refusal(door, path, error) from None
+    made.setblocking(False)
+    return made
+
+
+def remove_stale_socket(door: str, path: str) -> None:
+    """Removes the socket of a killed process. Raises ``AddressTaken`` if a living process listens on it, and ``Unavailable`` if the path is
+    another kind of file."""
+    if len(path.encode()) > PATH_MAX:
+        raise Unavailable(f"{door} {path}: the path of a unix socket has at most {PATH_MAX} bytes")
+    try:
+        if not stat.S_ISSOCK(os.lstat(path).st_mode):
+            raise Unavailable(f"{door} {path}: the path exists and is not a socket")
+    except FileNotFoundError:
+        return
+    except OSError as error:
+        raise refusal(door, path, error) from None
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(1.0)
+        try:
+            probe.connect(path)
+        except ConnectionRefusedError:
+            with contextlib.suppress(FileNotFoundError):
+                os.unlink(path)
+            return
+        except OSError:
+            pass  # a process listens, but its queue is full, or this user may not connect
+    raise AddressTaken(f"{door} {path}: another process listens on it")
+
+
+def refusal(door: str, place: str, error: OSError) -> RostraError:
+    """The error for an address that cannot be bound."""
+    reason = os.strerror(error.errno) if error.errno else str(error)
+    kind = AddressTaken if error.errno == errno.EADDRINUSE else Unavailable
+    return kind(f"{door}: cannot listen on {place}: {reason}")
+
+
+def _identifier(what: str, name: str, look_up: Callable[[str], Any]) -> int:
+    if not name:
+        return -1
+    if name.isascii() and name.isdecimal():
+        return int(name)
+    try:
+        return int(look_up(name))
+    except KeyError:
+        raise ValueError(f'{what}: this machine has no {what} "{name}"') from None

@@ -1,0 +1,29 @@
+"""Values that roles and clients share: records of the catalog, members of a pool, commands of the log. No I/O.
+
+``identity``       which node a process belongs to
+``addresses``      HOST:PORT
+``members``        a member of a gossip pool, and its changes
+``coordinates``    a network coordinate; ``nearness`` orders nodes by distance
+``events``         a user event, and its encoding in a Serf user event
+``servers``        the tags and the service by which servers are found
+``autopilot``      the configuration and the health of the servers
+``catalog``        nodes, services and checks, and the commands that change them
+``keys``           keys with values, and transactions; ``key_answers`` are answers to reads of keys
+``sessions``       sessions, which hold locks on keys
+``queries``        prepared queries; with ``query_templates``, which puts parts of a name into their texts
+``access``         the records of access control: policies, roles, tokens, auth methods, binding rules
+``secret``         what the secret of a token may be; ``hidden`` takes credentials out of URLs
+``check_kinds``    registry: one row for each kind of health check
+``plain``          cleans addresses of a registration before it is proposed
+``rules``          the limits for the content of a command, checked before it is proposed; ``key_rules`` those for keys and sessions,
+                   ``query_rules`` those for prepared queries, ``access_rules`` those for access control
+``list_limits``    the limits for the lists and maps of a request, checked before it is converted
+``changes``        the union of all commands
+``commands``       registry: one row for each type of command, with its level
+``consensus``      the replicated log as clients of ConsensusService see it
+``topics``         the parts of the catalog that clients can watch
+``history``        whether views are of the log that the servers have now, or of one from before it was put back
+``consistency``    how fresh a read must be
+``proto``          converts all of these to protobuf messages and back; ``proto_keys`` does it for keys and sessions, ``proto_queries``
+                   for prepared queries, ``proto_access`` for access control, ``proto_topics`` for the entries of topics
+"""

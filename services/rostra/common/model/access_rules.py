@@ -1,0 +1,214 @@
+"""The limits for the records of access control, like ``rules`` for the catalog. The texts are those of Consul 1.8.7.
+
+One limit is wider than in Consul: names in identities may have capitals and dots, because registered services and nodes have such names.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Set
+from typing import Final
+
+import msgspec
+
+from rostra.common.durations import format_go_duration
+from rostra.common.model.access import AccessRecord, AuthMethod, BeginAccess, BindingRule, Policy, RemoveAccess, Role, SetAccess, Token
+from rostra.common.model.rules import UUID_LENGTH
+from rostra.errors import BadRequest
+
+MIN_TTL_S: Final = 60.0
+MAX_TTL_S: Final = 24 * 3600.0
+"""Limits for the time until a token expires."""
+MAX_NAME_LENGTH: Final = 128
+MAX_ROLE_NAME_LENGTH: Final = 256
+
+BIND_TYPES: Final = ("service", "node", "role", "policy", "templated-policy")
+CONFIG_KEYS: Final[Mapping[str, Set[str]]] = {
+    "jwt": frozenset({
+        "JWTValidationPubKeys", "JWKSURL", "JWKSCACert", "OIDCDiscoveryURL", "OIDCDiscoveryCACert", "JWTSupportedAlgs", "BoundIssuer",
+        "BoundAudiences", "ClaimMappings", "ListClaimMappings", "ExpirationLeeway", "NotBeforeLeeway", "ClockSkewLeeway",
+    }),
+    "kubernetes": frozenset({"Host", "CACert", "ServiceAccountJWT"}),
+}  # fmt: skip
+"""The types of auth methods, and the keys of their configuration."""
+KEY_SOURCES: Final = ("JWTValidationPubKeys", "JWKSURL", "OIDCDiscoveryURL")
+
+_ALLOWED: Final = "Only alphanumeric characters, '-' and '_' are allowed"
+_NAME: Final = re.compile(r"[A-Za-z0-9_-]+")
+_IDENTITY: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?")
+_VARIABLE: Final = re.compile(r"\$\{[^{}]*\}")
+_UUID: Final = re.compile(r"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
+
+
+def check_set_access(command: SetAccess) -> None:
+    """Checks the record in a command. A changed token may come without its secret."""
+    if isinstance(command.record, Token) and not command.create:
+        _check_token(command.record)
+    else:
+        check_access_record(command.record)
+
+
+def check_remove_access(command: RemoveAccess) -> None:
+    """Checks that the record is named."""
+    if not command.id:
+        raise BadRequest("the ID of the record is missing", field="ID")
+
+
+def check_begin_access(command: BeginAccess) -> None:
+    """Checks the management token. Its secret may be any text if it is configured."""
+    if command.token is not None and not command.token.secret_id:
+        raise BadRequest("the management token has no secret", field="SecretID")
+
+
+def check_access_record(record: AccessRecord) -> None:
+    """Checks a new or stored record."""
+    match record:
+        case Policy():
+            check_access_name(record.name, "Policy")
+        case Role():
+            check_access_name(record.name, "Role", MAX_ROLE_NAME_LENGTH)
+            _check_identities(record, "role")
+        case Token():
+            if not record.secret_id:
+                raise BadRequest("Invalid Token: the SecretID is missing", field="SecretID")
+            _check_token(record)
+        case AuthMethod():
+            _check_auth_method(record)
+        case BindingRule():
+            _check_binding_rule(record)
+
+
+def check_access_name(name: str, kind: str, longest: int = MAX_NAME_LENGTH) -> None:
+    """Checks the name of a record. ``kind`` is its kind in the error."""
+    if not name:
+        raise BadRequest(f"Invalid {kind}: no Name is set", field="Name")
+    if len(name) > longest or not _NAME.fullmatch(name):
+        raise BadRequest(f"Invalid {kind}: invalid Name. {_ALLOWED}", field="Name")
+
+
+def is_uuid(text: str) -> bool:
+    """Whether the text is a UUID with dashes, in any case."""
+    return _UUID.fullmatch(text) is not None
+
+
+def check_lookup(text: str, kind: str) -> None:
+    """Checks the ID in a search for a record, with the text that Consul has for it."""
+    if len(text) != UUID_LENGTH:
+        raise BadRequest(f"failed acl {kind} lookup: index error: UUID must be {UUID_LENGTH} characters", field="ID")
+    if not is_uuid(text):
+        raise BadRequest(f"failed acl {kind} lookup: index error: Invalid UUID", field="ID")
+
+
+def _check_token(token: Token) -> None:
+    if not token.accessor_id:
+        raise BadRequest("Invalid Token: the AccessorID is missing", field="AccessorID")
+    _check_identities(token, "token")
+
+
+def _check_identities(record: Role | Token, owner: str) -> None:
+    for service in record.service_identities:
+        if not service.service:
+            raise BadRequest(f"Service identity is missing the service name field on this {owner}", field="ServiceIdentities")
+        if not is_identity(service.service):
+            raise BadRequest(f'Service identity "{service.service}" has an invalid name. {_ALLOWED}', field="ServiceIdentities")
+        if service.datacenters and isinstance(record, Token) and record.is_local:
+            problem = f'Service identity "{service.service}" cannot specify a list of datacenters on a local token'
+            raise BadRequest(problem, field="ServiceIdentities")
+    for node in record.node_identities:
+        if not node.node:
+            raise BadRequest(f"Node identity is missing the node name field on this {owner}", field="NodeIdentities")
+        if not node.datacenter:
+            raise BadRequest(f"Node identity is missing the datacenter field on this {owner}", field="NodeIdentities")
+        if not is_identity(node.node):
+            raise BadRequest(f"Node identity has an invalid name. {_ALLOWED}", field="NodeIdentities")
+    for templated in record.templated_policies:
+        if not templated.template:
+            raise BadRequest(f"templated policy is missing the template name field on this {owner}", field="TemplatedPolicies")
+        if templated.name and not is_identity(templated.name):
+            raise BadRequest(f'templated policy "{templated.template}" has an invalid name. {_ALLOWED}', field="TemplatedPolicies")
+
+
+def is_identity(name: str) -> bool:
+    """Whether a service or node identity may have this name."""
+    return len(name) <= MAX_ROLE_NAME_LENGTH and _IDENTITY.fullmatch(name) is not None
+
+
+def _check_auth_method(method: AuthMethod) -> None:
+    check_access_name(method.name, "Auth Method")
+    if method.type not in CONFIG_KEYS:
+        raise BadRequest(f"Invalid Auth Method: Type should be one of: [{' '.join(CONFIG_KEYS)}]", field="Type")
+    ttl_s = method.max_token_ttl_ns / 1e9
+    if ttl_s and ttl_s < MIN_TTL_S:
+        raise BadRequest(
+            f"MaxTokenTTL {format_go_duration(ttl_s)} cannot be less than {format_go_duration(MIN_TTL_S)}", field="MaxTokenTTL"
+        )
+    if ttl_s > MAX_TTL_S:
+        raise BadRequest(
+            f"MaxTokenTTL {format_go_duration(ttl_s)} cannot be more than {format_go_duration(MAX_TTL_S)}", field="MaxTokenTTL"
+        )
+    if method.token_locality not in ("", "local", "global"):
+        raise BadRequest("Invalid Auth Method: TokenLocality should be one of 'local' or 'global'", field="TokenLocality")
+    _check_config(method.type, config_of(method))
+
+
+def config_of(method: AuthMethod) -> Mapping[str, object]:
+    """The settings of an auth method. As in Consul, their names may be written in any case; here they are as in ``CONFIG_KEYS``."""
+    try:
+        config = msgspec.json.decode(method.config, type=dict[str, object])
+    except msgspec.DecodeError as error:
+        raise BadRequest(f"Invalid Auth Method: error decoding config: {error}", field="Config") from None
+    names = {name.lower(): name for name in CONFIG_KEYS.get(method.type, ())}
+    return {names.get(name.lower(), name): value for name, value in config.items()}
+
+
+def _check_config(kind: str, config: Mapping[str, object]) -> None:
+    unknown = sorted(config.keys() - CONFIG_KEYS[kind])
+    if unknown:
+        problem = f"error decoding config: 1 error(s) decoding:\n\n* '' has invalid keys: {', '.join(unknown)}"
+        raise BadRequest(f"Invalid Auth Method: {problem}", field="Config")
+    if kind == "jwt" and sum(bool(config.get(source)) for source in KEY_SOURCES) != 1:
+        sources = "'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL'"
+        raise BadRequest(f'Invalid Auth Method: exactly one of {sources} must be set for type "jwt"', field="Config")
+    for required in ("Host", "CACert", "ServiceAccountJWT") if kind == "kubernetes" else ():
+        if not config.get(required):
+            raise BadRequest(f"Invalid Auth Method: Config.{required} is required", field=f"Config.{required}")
+
+
+def _check_binding_rule(rule: BindingRule) -> None:
+    if not rule.auth_method:
+        raise BadRequest("Invalid Binding Rule: no AuthMethod is set", field="AuthMethod")
+    if not rule.bind_type:
+        raise BadRequest("Invalid Binding Rule: no BindType is set", field="BindType")
+    if not rule.bind_name:
+        raise BadRequest("Invalid Binding Rule: no BindName is set", field="BindName")
+    if rule.bind_type not in BIND_TYPES:
+        raise BadRequest(f'Invalid Binding Rule: unknown BindType "{rule.bind_type}"', field="BindType")
+    name, field = (rule.template_variable or "x", "BindVars") if rule.bind_type == "templated-policy" else (rule.bind_name, "BindName")
+    if not is_identity(_VARIABLE.sub("x", name)):
+        raise BadRequest(f"Invalid Binding Rule: invalid {field}", field=field)
+    if rule.template_variable and rule.bind_type != "templated-policy":
+        raise BadRequest("Invalid Binding Rule: BindVars is only for templated policies", field="BindVars")
+
+
+def variables_in(name: str) -> list[str]:
+    """The variables in a name of a binding rule, like ``value.user``."""
+    return [found[2:-1].strip() for found in _VARIABLE.findall(name)]
+
+
+def fill_variables(name: str, identity: Mapping[str, Mapping[str, object]], *, lower: bool = False) -> str:
+    """Replaces the variables by their values in a verified identity. Missing ones are empty. ``lower``: in lower case."""
+
+    def value(found: re.Match[str]) -> str:
+        group, _, key = found[0][2:-1].strip().partition(".")
+        text = str(identity.get(group, {}).get(key, ""))
+        return text.lower() if lower else text
+
+    return _VARIABLE.sub(value, name)
+
+
+def known_variables(method: AuthMethod) -> Set[str]:
+    """The variables that a login through the auth method sets."""
+    if method.type == "kubernetes":
+        return frozenset({"serviceaccount.namespace", "serviceaccount.name", "serviceaccount.uid"})
+    mappings = config_of(method).get("ClaimMappings")
+    return frozenset(f"value.{name}" for name in mappings.values()) if isinstance(mappings, dict) else frozenset()

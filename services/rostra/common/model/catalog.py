@@ -1,0 +1,181 @@
+"""The catalog's records and the commands that change them, with Consul's names (https://developer.hashicorp.com/consul/api-docs/catalog).
+
+Records are immutable: a change makes a new record (``msgspec.structs.replace``). ``create_index`` and ``modify_index`` are log indexes.
+They are 0 in a record that a client registers. The records are msgspec structs because of their speed: creating, changing and comparing
+them takes a tenth of the time of a frozen dataclass, and each write makes a dozen.
+
+A new field needs a level (``FIELD_LEVELS`` in ``rostra.common.model.commands``), unless it is as harmless as ``Check.status_since_ns``
+(``rostra.catalog.core.state``).
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from types import MappingProxyType
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.check_kinds import NO_DEFINITION as NO_DEFINITION
+from rostra.common.model.check_kinds import CheckDefinition as CheckDefinition
+from rostra.common.model.coordinates import Coordinate
+
+SERF_HEALTH: Final = "serfHealth"
+"""ID of the check on every member's node that shows whether gossip sees the member alive."""
+
+NODE_MAINTENANCE: Final = "_node_maintenance"
+"""ID of the critical check on a node that an operator took out of use."""
+
+SERVICE_MAINTENANCE: Final = "_service_maintenance:"
+"""The same for a service, whose ID follows."""
+
+CONSUL_SERVICE: Final = "consul"
+"""Name and ID of the service on the node of every server."""
+
+
+NO_SEGMENT: Final[Mapping[str, str]] = MappingProxyType({"consul-network-segment": ""})
+"""The metadata that Consul adds to each agent's node. Segments are an enterprise feature, but some clients read the key."""
+
+
+EXTERNAL_NODE: Final[Mapping[str, str]] = MappingProxyType({"external-node": "true"})
+"""The metadata that marks a node without an agent, as users of Consul write it."""
+
+
+class HealthStatus(enum.Enum):
+    """State of a check; the value is Consul's spelling."""
+
+    PASSING = "passing"
+    WARNING = "warning"
+    CRITICAL = "critical"
+
+    @property
+    def severity(self) -> int:
+        """0 for passing, 1 for warning, 2 for critical. The worst of several states has the highest number."""
+        return _SEVERITY[self]
+
+
+_SEVERITY = {HealthStatus.PASSING: 0, HealthStatus.WARNING: 1, HealthStatus.CRITICAL: 2}
+
+
+class Node(Struct, frozen=True, gc=False):
+    """A node. ``id`` is a UUID or empty. ``name`` is unique, compared without case."""
+
+    name: str
+    address: str
+    id: str = ""
+    tagged_addresses: Mapping[str, str] = {}
+    meta: Mapping[str, str] = {}
+    create_index: int = 0
+    modify_index: int = 0
+    coordinate: Coordinate | None = None
+    """The coordinate, if a client registered it. Coordinates from gossip are not stored. Topics do not show it."""
+
+
+class ServiceAddress(Struct, frozen=True, gc=False):
+    """An address with its port."""
+
+    address: str
+    port: int
+
+
+class Weights(Struct, frozen=True, gc=False):
+    """The DNS weight of an instance, by its state."""
+
+    passing: int = 1
+    warning: int = 1
+
+
+class Service(Struct, frozen=True, gc=False):
+    """An instance of a service on a node. ``id`` is unique on the node. If ``address`` is empty, the address of the node applies."""
+
+    id: str
+    name: str
+    kind: str = ""
+    tags: tuple[str, ...] = ()
+    address: str = ""
+    tagged_addresses: Mapping[str, ServiceAddress] = {}
+    meta: Mapping[str, str] = {}
+    port: int = 0
+    socket_path: str = ""
+    weights: Weights = Weights()
+    enable_tag_override: bool = False
+    create_index: int = 0
+    modify_index: int = 0
+
+
+class Check(Struct, frozen=True, gc=False):
+    """The state of a check on ``node``. It belongs to the service ``service_id``, or to the node itself if that is empty."""
+
+    node: str
+    check_id: str
+    name: str
+    status: HealthStatus = HealthStatus.CRITICAL
+    notes: str = ""
+    output: str = ""
+    service_id: str = ""
+    service_name: str = ""
+    service_tags: tuple[str, ...] = ()
+    type: str = ""
+    definition: CheckDefinition = NO_DEFINITION
+    create_index: int = 0
+    modify_index: int = 0
+    status_since_ns: int = 0
+    """The time of the log when the status last changed; 0: before the servers recorded it. Only the servers' catalog has it."""
+
+
+class ServiceInstance(Struct, frozen=True, gc=False):
+    """An instance with its node and checks: first those of the node, then its own, each in order of ID."""
+
+    node: Node
+    service: Service
+    checks: tuple[Check, ...]
+
+    @property
+    def status(self) -> HealthStatus:
+        """The worst state of the checks; passing if there are none."""
+        return max((check.status for check in self.checks), key=lambda status: status.severity, default=HealthStatus.PASSING)
+
+
+class ServiceSummary(Struct, frozen=True):
+    """A service name, all tags in use by its instances (sorted), and how many instances there are."""
+
+    name: str
+    tags: tuple[str, ...]
+    instances: int
+
+
+class Registration(Struct, frozen=True):
+    """Adds or updates a node and, if given, a service and checks on it. If ``session`` is given, it is refused unless the node has that
+    session."""
+
+    node: Node
+    skip_node_update: bool = False
+    service: Service | None = None
+    checks: tuple[Check, ...] = ()
+    session: str = ""
+
+
+class Deregistration(Struct, frozen=True):
+    """Removes a service with its checks, else a check, else a node with everything on it. If several are named, this is the order."""
+
+    node: str
+    service_id: str = ""
+    check_id: str = ""
+
+
+class RestorePart(Struct, frozen=True):
+    """One part of a restore (``rostra.v1.RestorePart``). ``frames`` are compressed."""
+
+    restore_id: bytes
+    number: int
+    frames: bytes
+    last: bool
+    has_coordinates: bool = False
+
+
+class CoordinateUpdate(Struct, frozen=True):
+    """Sets the coordinate of a node. An unknown node is ignored."""
+
+    node: str
+    coordinate: Coordinate

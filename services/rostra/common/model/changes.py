@@ -1,0 +1,39 @@
+"""``Command``: every change of the catalog that the log can hold."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.access import AccessCommand
+from rostra.common.model.autopilot import AutopilotChange
+from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
+from rostra.common.model.check_kinds import NO_DEFINITION as NO_DEFINITION
+from rostra.common.model.check_kinds import CheckDefinition as CheckDefinition
+from rostra.common.model.keys import KeyOperation, Transaction
+from rostra.common.model.queries import RemoveQuery, SetQuery
+from rostra.common.model.sessions import CreateSession, DestroySession
+
+
+class CommandGroup(Struct, frozen=True):
+    """Several commands as one. Either all take effect, at one log index, or none."""
+
+    commands: tuple[Registration | Deregistration | CreateSession, ...]
+
+
+Command: TypeAlias = (
+    Registration
+    | Deregistration
+    | CommandGroup
+    | AutopilotChange
+    | RestorePart
+    | CoordinateUpdate
+    | KeyOperation
+    | Transaction
+    | CreateSession
+    | DestroySession
+    | AccessCommand
+    | SetQuery
+    | RemoveQuery
+)

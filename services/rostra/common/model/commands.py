@@ -1,0 +1,277 @@
+"""The types of commands in the replicated log: one row for each in ``COMMANDS``.
+
+A new type needs a message in command.proto, a place in ``rostra.common.model.catalog.Command``, a row here, and a case in
+``rostra.catalog.core.state``. The type checker reports a missing case.
+
+During an upgrade, servers of two versions apply the same log and must reach the same state (docs/design/versions.md). So a command that an
+older server would not understand, or would apply differently, needs a new level. It is refused until every server understands that level. A
+new type has its level in its row. A new *field* of an existing command or record has its level in ``FIELD_LEVELS``. The newest level is
+``COMMAND_LEVEL`` in ``rostra.version``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import Any, Final, Generic, NamedTuple, TypeVar
+
+from google.protobuf.descriptor import Descriptor
+from google.protobuf.message import DecodeError, Message
+from msgspec import Struct
+
+from rostra.common.model.access import BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.access_rules import check_begin_access, check_remove_access, check_set_access
+from rostra.common.model.autopilot import AutopilotChange
+from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.check_kinds import CHECK_KINDS
+from rostra.common.model.key_rules import check_create_session, check_destroy_session, check_key_operation, check_transaction
+from rostra.common.model.keys import KeyOperation, Transaction
+from rostra.common.model.proto import (
+    autopilot_change_from_proto,
+    autopilot_change_to_proto,
+    coordinate_update_from_proto,
+    coordinate_update_to_proto,
+    deregistration_from_proto,
+    deregistration_to_proto,
+    registration_from_proto,
+    registration_to_proto,
+)
+from rostra.common.model.proto_access import (
+    begin_access_from_proto,
+    begin_access_to_proto,
+    expire_tokens_from_proto,
+    expire_tokens_to_proto,
+    remove_access_from_proto,
+    remove_access_to_proto,
+    set_access_from_proto,
+    set_access_to_proto,
+)
+from rostra.common.model.proto_keys import (
+    create_session_from_proto,
+    create_session_to_proto,
+    destroy_session_from_proto,
+    destroy_session_to_proto,
+    key_operation_from_proto,
+    key_operation_to_proto,
+    transaction_from_proto,
+    transaction_to_proto,
+)
+from rostra.common.model.proto_queries import remove_query_from_proto, remove_query_to_proto, set_query_from_proto, set_query_to_proto
+from rostra.common.model.queries import RemoveQuery, SetQuery
+from rostra.common.model.query_rules import check_remove_query, check_set_query
+from rostra.common.model.rules import check_autopilot_change, check_coordinate_update, check_deregistration, check_registration
+from rostra.common.model.sessions import CreateSession, DestroySession
+from rostra.errors import BadRequest
+from rostra.v1 import command_pb2
+
+C = TypeVar("C")
+
+MAX_GROUP: Final = 1024
+"""Most commands in a group."""
+
+FIELD_LEVELS: Final[Mapping[str, int]] = {
+    "rostra.v1.RestorePart.has_coordinates": 2,
+    "rostra.v1.Registration.session": 2,
+    "rostra.v1.Session.owns_node": 2,
+    **{f"rostra.v1.CheckDefinition.{kind.field}": kind.level for kind in CHECK_KINDS if kind.level > 1},
+}
+"""The levels of fields that were added to commands or records after level 1. The key is the field's full name in the contract, for example
+``rostra.v1.Service.locality``."""
+
+
+class CommandType(Struct, Generic[C], frozen=True):
+    """One type of command."""
+
+    field: str
+    """Its field in ``rostra.v1.Command``, and so in the log."""
+    type: type[C]
+    level: int
+    """Every server must understand this level before such a command may be in the log: ``COMMAND_LEVEL`` of the first version with this
+    type."""
+    to_proto: Callable[[C], Message]
+    from_proto: Callable[[Any], C]
+    check: Callable[[C], None]
+    """Raises ``BadRequest`` for a command that every catalog would refuse, whatever its state."""
+    is_lossless: Callable[[C], bool] = lambda command: False
+    """Whether encoding and decoding gives an equal command. Durations are encoded in whole milliseconds, so they may change."""
+
+
+class EncodedCommand(Struct, frozen=True, eq=False):
+    """A command in the form of the log. ``data`` includes the request ID. ``command`` is what every catalog reads from ``data``. Every
+    server must understand ``level`` before the command may be in the log."""
+
+    data: bytes
+    request_id: bytes
+    command: Command
+    level: int
+
+
+def encode_command(command: Command, request_id: bytes) -> EncodedCommand:
+    message = command_to_proto(command, request_id)
+    read = command if is_lossless(command) else command_from_proto(message)
+    return EncodedCommand(message.SerializeToString(), request_id, read, level_of(message))
+
+
+def command_to_proto(command: Command, request_id: bytes = b"") -> command_pb2.Command:
+    row = _BY_TYPE[type(command)]
+    message = command_pb2.Command(request_id=request_id)
+    getattr(message, row.field).CopyFrom(row.to_proto(command))
+    return message
+
+
+def command_from_proto(message: command_pb2.Command) -> Command:
+    """Decodes a command. Raises ``BadRequest`` for an unknown type, and for a group with commands that may not be in one."""
+    field = message.WhichOneof("kind")
+    if field is None:
+        raise BadRequest("command.kind is not one that this version knows", field="command.kind")
+    command: Command = _BY_FIELD[field].from_proto(getattr(message, field))
+    return command
+
+
+def check_command(command: Command) -> None:
+    """Raises ``BadRequest``, which names the field, for a command that every catalog would refuse, whatever its state."""
+    _BY_TYPE[type(command)].check(command)
+
+
+def is_lossless(command: Command) -> bool:
+    """Whether encoding and decoding gives an equal command."""
+    return _BY_TYPE[type(command)].is_lossless(command)
+
+
+def check_proposal(data: bytes) -> None:
+    """Raises ``BadRequest`` if ``data`` is not a command that this version knows. Such an entry in the log would stop the catalog."""
+    try:
+        field = command_pb2.Command.FromString(data).WhichOneof("kind")
+    except DecodeError:
+        field = None
+    if field is None:
+        raise BadRequest("a proposal is no command that this version knows", field="data")
+
+
+def level_of(message: command_pb2.Command) -> int:
+    """The highest level of the command's type, of its parts, and of the fields that are set in it."""
+    field = message.WhichOneof("kind") or ""
+    level = _BY_FIELD[field].level
+    if field == "group":
+        return max([level, *map(level_of, message.group.commands)])
+    return max(level, _level_of_fields(getattr(message, field)))
+
+
+def _level_of_fields(message: Message) -> int:
+    level = 1
+    for field in _newer_fields(message.DESCRIPTOR):
+        value = getattr(message, field.name)
+        if message.HasField(field.name) if field.has_presence else value:
+            parts = value.values() if field.is_map else [value] if field.has_presence else value
+            level = max([level, field.level, *(map(_level_of_fields, parts) if field.has_parts else ())])
+    return level
+
+
+class _NewerField(NamedTuple):
+    """A field of ``FIELD_LEVELS``, or one whose value has such fields. ``has_parts``: the value is a message or has messages."""
+
+    name: str
+    level: int
+    has_parts: bool
+    has_presence: bool
+    is_map: bool
+
+
+@cache
+def _newer_fields(descriptor: Descriptor) -> Sequence[_NewerField]:
+    """The newer fields of a type of message. Most types have none, so most writes need no search."""
+    found = []
+    for field in descriptor.fields:
+        part, level, is_map = field.message_type, FIELD_LEVELS.get(field.full_name, 1), False
+        if part is not None and part.GetOptions().map_entry:
+            part, is_map = part.fields_by_name["value"].message_type, True
+        if level > 1 or (part is not None and _newer_fields(part)):
+            found.append(_NewerField(field.name, level, part is not None, field.has_presence, is_map))
+    return tuple(found)
+
+
+def _group_to_proto(group: CommandGroup) -> command_pb2.CommandGroup:
+    return command_pb2.CommandGroup(commands=[command_to_proto(part) for part in group.commands])
+
+
+def _group_from_proto(message: command_pb2.CommandGroup) -> CommandGroup:
+    parts: list[Registration | Deregistration | CreateSession] = []
+    for part in map(command_from_proto, message.commands):
+        if not isinstance(part, Registration | Deregistration | CreateSession):
+            raise BadRequest("command.group holds what is neither a registration nor a deregistration", field="command.group")
+        parts.append(part)
+    return CommandGroup(tuple(parts))
+
+
+def _check_group(group: CommandGroup) -> None:
+    if len(group.commands) > MAX_GROUP:
+        raise BadRequest(f"A group holds at most {MAX_GROUP} commands", field="group")
+    for part in group.commands:
+        check_command(part)
+
+
+def _restore_to_proto(part: RestorePart) -> command_pb2.RestorePart:
+    return command_pb2.RestorePart(
+        restore_id=part.restore_id, number=part.number, frames=part.frames, last=part.last, has_coordinates=part.has_coordinates
+    )
+
+
+def _restore_from_proto(message: command_pb2.RestorePart) -> RestorePart:
+    return RestorePart(message.restore_id, message.number, message.frames, message.last, message.has_coordinates)
+
+
+def _is_lossless(registration: Registration) -> bool:
+    """A message without an ID is read with the name as ID, and tags are read as a tuple."""
+    service = registration.service
+    if service is not None and (type(service.tags) is not tuple or not (service.id or not service.name)):
+        return False
+    return all(check.definition == NO_DEFINITION and (check.check_id or not check.name) for check in registration.checks)
+
+
+COMMANDS: Final[Sequence[CommandType[Any]]] = (
+    CommandType(
+        "register",
+        Registration,
+        1,
+        registration_to_proto,
+        registration_from_proto,
+        check_registration,
+        is_lossless=_is_lossless,
+    ),
+    CommandType(
+        "deregister",
+        Deregistration,
+        1,
+        deregistration_to_proto,
+        deregistration_from_proto,
+        check_deregistration,
+        is_lossless=lambda removal: True,
+    ),
+    CommandType(
+        "group",
+        CommandGroup,
+        1,
+        _group_to_proto,
+        _group_from_proto,
+        _check_group,
+        is_lossless=lambda group: type(group.commands) is tuple and all(map(is_lossless, group.commands)),
+    ),
+    CommandType("autopilot", AutopilotChange, 1, autopilot_change_to_proto, autopilot_change_from_proto, check_autopilot_change),
+    CommandType("restore", RestorePart, 1, _restore_to_proto, _restore_from_proto, lambda part: None),
+    CommandType("coordinate", CoordinateUpdate, 2, coordinate_update_to_proto, coordinate_update_from_proto, check_coordinate_update),
+    CommandType(
+        "key", KeyOperation, 2, key_operation_to_proto, key_operation_from_proto, check_key_operation, is_lossless=lambda operation: True
+    ),
+    CommandType("transaction", Transaction, 2, transaction_to_proto, transaction_from_proto, check_transaction),
+    CommandType("create_session", CreateSession, 2, create_session_to_proto, create_session_from_proto, check_create_session),
+    CommandType("destroy_session", DestroySession, 2, destroy_session_to_proto, destroy_session_from_proto, check_destroy_session),
+    CommandType("set_access", SetAccess, 2, set_access_to_proto, set_access_from_proto, check_set_access),
+    CommandType("remove_access", RemoveAccess, 2, remove_access_to_proto, remove_access_from_proto, check_remove_access),
+    CommandType("begin_access", BeginAccess, 2, begin_access_to_proto, begin_access_from_proto, check_begin_access),
+    CommandType("expire_tokens", ExpireTokens, 2, expire_tokens_to_proto, expire_tokens_from_proto, lambda command: None),
+    CommandType("set_query", SetQuery, 2, set_query_to_proto, set_query_from_proto, check_set_query),
+    CommandType("remove_query", RemoveQuery, 2, remove_query_to_proto, remove_query_from_proto, check_remove_query),
+)
+_BY_TYPE: Final = {each.type: each for each in COMMANDS}
+_BY_FIELD: Final = {each.field: each for each in COMMANDS}

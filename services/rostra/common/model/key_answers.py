@@ -1,0 +1,35 @@
+"""Answers to reads of keys."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+
+from msgspec import Struct
+
+from rostra.common.model.consistency import Contact
+from rostra.common.model.keys import KeyValue
+
+
+class FoundKey(Struct, frozen=True, gc=False):
+    """A key, or None if it does not exist. ``index`` is the log index of its last change, deletion included; at least 1."""
+
+    record: KeyValue | None
+    index: int
+
+
+class FoundKeys(Struct, frozen=True):
+    """The first keys of a request, in order. Ask again for the others. ``contact`` says how fresh they are. ``as_of`` is the log index of
+    the state that was read; 0 if it is not known."""
+
+    keys: Sequence[FoundKey]
+    contact: Contact
+    as_of: int = 0
+
+
+class ListedKeys(Struct, frozen=True):
+    """Keys with a prefix, all of one moment, in parts. ``index`` is that of the last change below the prefix, deletions included. Read
+    ``parts`` to the end, or close it."""
+
+    index: int
+    contact: Contact
+    parts: AsyncGenerator[Sequence[KeyValue], None]

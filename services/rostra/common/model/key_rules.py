@@ -1,0 +1,120 @@
+"""The limits for keys, transactions and sessions, like ``rules`` for the catalog."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.common.durations import parse_duration
+from rostra.common.model.catalog import Registration
+from rostra.common.model.keys import (
+    MAX_VALUE_BYTES,
+    CatalogVerb,
+    CheckOperation,
+    KeyOperation,
+    KeyValue,
+    KeyVerb,
+    NodeOperation,
+    Operation,
+    OperationError,
+    ServiceOperation,
+    Transaction,
+)
+from rostra.common.model.rules import UUID_LENGTH, check_name, check_registration, check_service_and_checks
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.errors import BadRequest
+
+MAX_OPERATIONS: Final = 128
+"""Most operations in a transaction, as in Consul since 1.14."""
+MAX_BOUND_CHECKS: Final = 1024
+"""Most checks that a session is bound to."""
+
+
+def check_key(record: KeyValue) -> None:
+    """Checks a key with its value."""
+    if not record.key:
+        raise BadRequest("Must provide key", field="key")
+    _check_value(record.value)
+
+
+def check_key_operation(operation: KeyOperation) -> None:
+    """Checks an operation that is a command of its own. It must write."""
+    if not operation.verb.writes:
+        raise BadRequest(f'the verb "{operation.verb.value}" is allowed only in a transaction', field="verb")
+    _check_key_operation(operation)
+
+
+def check_transaction(transaction: Transaction) -> None:
+    """Checks all operations. Raises the first error."""
+    if len(transaction.operations) > MAX_OPERATIONS:
+        count = len(transaction.operations)
+        raise BadRequest(f"Transaction contains too many operations ({count} > {MAX_OPERATIONS})", field="operations")
+    for operation in transaction.operations:
+        _check_operation(operation)
+
+
+def find_errors(transaction: Transaction) -> tuple[OperationError, ...]:
+    """The errors of all operations that every catalog would refuse, whatever its state."""
+    errors: list[OperationError] = []
+    for number, operation in enumerate(transaction.operations):
+        try:
+            _check_operation(operation)
+        except BadRequest as error:
+            errors.append(OperationError(number, str(error)))
+    return tuple(errors)
+
+
+def check_create_session(command: CreateSession) -> None:
+    """Checks a new session."""
+    check_session(command.session)
+
+
+def check_destroy_session(command: DestroySession) -> None:
+    """Checks the ID of a session, which need not exist."""
+    if len(command.id) != UUID_LENGTH:
+        raise BadRequest(f"failed session lookup: index error: UUID must be {UUID_LENGTH} characters", field="ID")
+
+
+def check_session(session: Session) -> None:
+    """Checks a session. The limits for its time to live are a setting of the servers, so they are not checked here."""
+    if len(session.id) != UUID_LENGTH:
+        raise BadRequest(f"the session ID must be a UUID of {UUID_LENGTH} characters", field="ID")
+    if not session.node:
+        raise BadRequest("Must provide Node", field="Node")
+    check_name(session.node, "Node")
+    check_name(session.name, "Name")
+    if session.lock_delay_ns < 0:
+        raise BadRequest("LockDelay is negative", field="LockDelay")
+    checks = (*session.node_checks, *session.service_checks, *session.checks)
+    if len(checks) > MAX_BOUND_CHECKS:
+        raise BadRequest(f"a session is bound to at most {MAX_BOUND_CHECKS} checks", field="Checks")
+    for check in checks:
+        check_name(check, "Checks")
+    try:
+        parse_duration(session.ttl or "0")
+    except ValueError as error:
+        raise BadRequest(f"Invalid Session TTL: {error}", field="TTL") from None
+
+
+def _check_operation(operation: Operation) -> None:
+    match operation:
+        case KeyOperation():
+            _check_key_operation(operation)
+        case NodeOperation(CatalogVerb.SET | CatalogVerb.CAS, node):
+            check_registration(Registration(node, skip_node_update=True))
+        case ServiceOperation(CatalogVerb.SET | CatalogVerb.CAS, node_name, service):
+            check_service_and_checks(node_name, service, ())
+        case CheckOperation(CatalogVerb.SET | CatalogVerb.CAS, check):
+            check_service_and_checks(check.node, None, (check,))
+        case _:
+            pass  # verbs that only name a record
+
+
+def _check_key_operation(operation: KeyOperation) -> None:
+    if not operation.key and operation.verb not in (KeyVerb.GET_TREE, KeyVerb.DELETE_TREE):
+        raise BadRequest("Must provide key", field="key")
+    _check_value(operation.value)
+
+
+def _check_value(value: bytes) -> None:
+    if len(value) > MAX_VALUE_BYTES:
+        raise BadRequest(f"the value has {len(value)} bytes; at most {MAX_VALUE_BYTES} are allowed", field="value")

@@ -1,0 +1,152 @@
+"""Keys with values, and operations on them (https://developer.hashicorp.com/consul/api-docs/kv).
+
+Keys are bytes: a key may be no text, and bytes sort as Consul sorts keys. Topics have text as names, so there each byte is one character
+(``key_text`` and ``key_bytes``).
+"""
+
+from __future__ import annotations
+
+import codecs
+import enum
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.catalog import Check, Node, Service
+
+MAX_VALUE_BYTES: Final = 512 * 1024
+"""Largest value of a key."""
+
+
+class KeyValue(Struct, frozen=True, gc=False):
+    """A key. ``session`` holds its lock; empty: nobody. ``lock_index`` counts the locks and never decreases while the key exists."""
+
+    key: bytes
+    value: bytes = b""
+    flags: int = 0
+    session: str = ""
+    lock_index: int = 0
+    create_index: int = 0
+    modify_index: int = 0
+
+
+class KeyVerb(enum.Enum):
+    """What an operation does with a key. The value is Consul's word in transactions."""
+
+    SET = "set"
+    CAS = "cas"
+    LOCK = "lock"
+    UNLOCK = "unlock"
+    GET = "get"
+    GET_OR_EMPTY = "get-or-empty"
+    GET_TREE = "get-tree"
+    CHECK_INDEX = "check-index"
+    CHECK_SESSION = "check-session"
+    CHECK_NOT_EXISTS = "check-not-exists"
+    DELETE = "delete"
+    DELETE_TREE = "delete-tree"
+    DELETE_CAS = "delete-cas"
+
+    __hash__ = object.__hash__  # Enum's own is a function in Python, and each write needs it several times
+
+    @property
+    def writes(self) -> bool:
+        """Whether the verb can change a key."""
+        return self in _WRITING
+
+
+_WRITING: Final = frozenset(
+    {KeyVerb.SET, KeyVerb.CAS, KeyVerb.LOCK, KeyVerb.UNLOCK, KeyVerb.DELETE, KeyVerb.DELETE_TREE, KeyVerb.DELETE_CAS}
+)
+
+
+class KeyOperation(Struct, frozen=True):
+    """One operation on a key or prefix. ``index`` is the modify index that the verb compares. As a command of its own, it must write."""
+
+    verb: KeyVerb
+    key: bytes
+    value: bytes = b""
+    flags: int = 0
+    index: int = 0
+    session: str = ""
+
+
+class CatalogVerb(enum.Enum):
+    """What an operation of a transaction does with a node, service or check."""
+
+    SET = "set"
+    CAS = "cas"
+    GET = "get"
+    DELETE = "delete"
+    DELETE_CAS = "delete-cas"
+
+    @property
+    def writes(self) -> bool:
+        """Whether the verb can change a record."""
+        return self is not CatalogVerb.GET
+
+
+class NodeOperation(Struct, frozen=True):
+    """An operation on a node. ``cas`` and ``delete-cas`` compare the modify index in the record."""
+
+    verb: CatalogVerb
+    node: Node
+
+
+class ServiceOperation(Struct, frozen=True):
+    """An operation on a service of ``node``."""
+
+    verb: CatalogVerb
+    node: str
+    service: Service
+
+
+class CheckOperation(Struct, frozen=True):
+    """An operation on a check."""
+
+    verb: CatalogVerb
+    check: Check
+
+
+Operation: TypeAlias = KeyOperation | NodeOperation | ServiceOperation | CheckOperation
+
+
+class Transaction(Struct, frozen=True):
+    """Several operations that take effect together, or not at all. Each sees the effect of the earlier ones."""
+
+    operations: tuple[Operation, ...]
+
+
+class OperationError(Struct, frozen=True):
+    """Why the operation with that number failed."""
+
+    operation: int
+    message: str
+
+
+class TransactionResult(Struct, frozen=True):
+    """The records that the operations returned, or the errors of a transaction that changed nothing."""
+
+    results: tuple[KeyValue | Node | Service | Check, ...] = ()
+    errors: tuple[OperationError, ...] = ()
+
+
+def key_text(key: bytes) -> str:
+    """The key or prefix as the name of a topic, and as the key of an entry. It sorts like the key."""
+    return key.decode("latin-1")
+
+
+def rule_name(key: bytes) -> str:
+    """The key or prefix as policies name it."""
+    return key.decode(errors="surrogateescape")
+
+
+def key_bytes(text: str) -> bytes:
+    """The reverse of ``key_text``."""
+    return text.encode("latin-1")
+
+
+def rule_prefix(prefix: bytes) -> str:
+    """The prefix as policies name it, for questions about all keys that begin with it. A part of a character at its end is left out: keys
+    with the whole character begin with it too."""
+    return codecs.utf_8_decode(prefix, "surrogateescape", False)[0]

@@ -1,0 +1,415 @@
+"""Converts values of the catalog to protobuf messages and back. Pure. Raises ``BadRequest``, which names the field, if a required field is
+missing.
+
+Every write is converted several times, so only fields with a value are set or read, and a part of a message is filled where it stands:
+protobuf copies a part that is made on its own. The names and the status are always set, which makes the part present.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final, TypeVar
+
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.catalog import (
+    NO_DEFINITION,
+    Check,
+    CheckDefinition,
+    CoordinateUpdate,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+    ServiceAddress,
+    ServiceInstance,
+    ServiceSummary,
+    Weights,
+)
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.events import VERSION, Event
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.errors import BadRequest
+from rostra.v1 import catalog_pb2, catalog_stream_pb2, event_pb2, gossip_pb2
+
+V = TypeVar("V")
+
+_STATUS_TO_PROTO = {
+    HealthStatus.PASSING: catalog_pb2.HEALTH_STATUS_PASSING,
+    HealthStatus.WARNING: catalog_pb2.HEALTH_STATUS_WARNING,
+    HealthStatus.CRITICAL: catalog_pb2.HEALTH_STATUS_CRITICAL,
+}
+_STATUS_FROM_PROTO = {number: status for status, number in _STATUS_TO_PROTO.items()}
+
+
+def status_to_proto(status: HealthStatus) -> catalog_pb2.HealthStatus.ValueType:
+    return _STATUS_TO_PROTO[status]
+
+
+def status_from_proto(number: int) -> HealthStatus:
+    """Unspecified and unknown numbers are critical, like a check without a state in Consul."""
+    return _STATUS_FROM_PROTO.get(catalog_pb2.HealthStatus.ValueType(number), HealthStatus.CRITICAL)
+
+
+def node_to_proto(node: Node) -> catalog_pb2.Node:
+    message = catalog_pb2.Node()
+    _fill_node(message, node)
+    return message
+
+
+def _fill_node(message: catalog_pb2.Node, node: Node) -> None:
+    message.name = node.name
+    message.address = node.address
+    if node.id:
+        message.id = node.id
+    if node.tagged_addresses:
+        message.tagged_addresses.update(node.tagged_addresses)
+    if node.meta:
+        message.meta.update(node.meta)
+    if node.create_index:
+        message.create_index = node.create_index
+    if node.modify_index:
+        message.modify_index = node.modify_index
+    if node.coordinate is not None:
+        message.coordinate.CopyFrom(coordinate_to_proto(node.coordinate))
+
+
+def node_from_proto(message: catalog_pb2.Node) -> Node:
+    return Node(
+        name=message.name,
+        address=message.address,
+        id=message.id,
+        tagged_addresses=dict(addresses) if (addresses := message.tagged_addresses) else {},
+        meta=dict(meta) if (meta := message.meta) else {},
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+        coordinate=coordinate_from_proto(message.coordinate) if message.HasField("coordinate") else None,
+    )
+
+
+def service_to_proto(service: Service) -> catalog_pb2.Service:
+    message = catalog_pb2.Service()
+    _fill_service(message, service)
+    return message
+
+
+def _fill_service(message: catalog_pb2.Service, service: Service) -> None:
+    message.id = service.id
+    message.name = service.name
+    if service.kind:
+        message.kind = service.kind
+    if service.tags:
+        message.tags.extend(service.tags)
+    if service.address:
+        message.address = service.address
+    for tag, place in service.tagged_addresses.items():
+        tagged = message.tagged_addresses[tag]
+        tagged.address, tagged.port = place.address, place.port
+    if service.meta:
+        message.meta.update(service.meta)
+    if service.port:
+        message.port = service.port
+    if service.socket_path:
+        message.socket_path = service.socket_path
+    weights = message.weights
+    weights.passing, weights.warning = service.weights.passing, service.weights.warning
+    if service.enable_tag_override:
+        message.enable_tag_override = True
+    if service.create_index:
+        message.create_index = service.create_index
+    if service.modify_index:
+        message.modify_index = service.modify_index
+
+
+def service_from_proto(message: catalog_pb2.Service) -> Service:
+    """Converts a service. Without weights, the default weights apply. If the ID is empty, it is the name."""
+    weights = Weights(message.weights.passing, message.weights.warning) if message.HasField("weights") else Weights()
+    return Service(
+        id=message.id or message.name,
+        name=message.name,
+        kind=message.kind,
+        tags=tuple(message.tags),
+        address=message.address,
+        tagged_addresses={tag: ServiceAddress(place.address, place.port) for tag, place in addresses.items()}
+        if (addresses := message.tagged_addresses)
+        else {},
+        meta=dict(meta) if (meta := message.meta) else {},
+        port=message.port,
+        socket_path=message.socket_path,
+        weights=weights,
+        enable_tag_override=message.enable_tag_override,
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+    )
+
+
+_DEFINITION_DURATIONS: Final = tuple(name.removesuffix("_s") for name in CheckDefinition.__struct_fields__ if name.endswith("_s"))
+_DEFINITION_SCALARS: Final = tuple(
+    name for name in CheckDefinition.__struct_fields__ if name not in ("args", "header") and not name.endswith("_s")
+)
+"""All other fields have the same name in the contract. If a field is missing there, the first conversion fails, so no field is lost in
+silence."""
+
+
+def definition_to_proto(definition: CheckDefinition) -> catalog_pb2.CheckDefinition:
+    """Durations go in whole milliseconds."""
+    message = catalog_pb2.CheckDefinition(args=definition.args)
+    for name in _DEFINITION_SCALARS:
+        setattr(message, name, getattr(definition, name))
+    for name in _DEFINITION_DURATIONS:
+        setattr(message, f"{name}_ms", round(getattr(definition, f"{name}_s") * 1000))
+    for header, values in definition.header.items():
+        message.header[header].values.extend(values)
+    return message
+
+
+def definition_from_proto(message: catalog_pb2.CheckDefinition) -> CheckDefinition:
+    fields = {name: getattr(message, name) for name in _DEFINITION_SCALARS}
+    fields |= {f"{name}_s": getattr(message, f"{name}_ms") / 1000 for name in _DEFINITION_DURATIONS}
+    header = {name: tuple(values.values) for name, values in message.header.items()}
+    return CheckDefinition(args=tuple(message.args), header=header, **fields)
+
+
+def check_to_proto(check: Check) -> catalog_pb2.Check:
+    message = catalog_pb2.Check()
+    _fill_check(message, check)
+    return message
+
+
+def _fill_check(message: catalog_pb2.Check, check: Check) -> None:
+    message.node = check.node
+    message.check_id = check.check_id
+    message.name = check.name
+    message.status = _STATUS_TO_PROTO[check.status]
+    if check.notes:
+        message.notes = check.notes
+    if check.output:
+        message.output = check.output
+    if check.service_id:
+        message.service_id = check.service_id
+    if check.service_name:
+        message.service_name = check.service_name
+    if check.service_tags:
+        message.service_tags.extend(check.service_tags)
+    if check.type:
+        message.type = check.type
+    if check.definition is not NO_DEFINITION and check.definition != NO_DEFINITION:
+        message.definition.CopyFrom(definition_to_proto(check.definition))
+    if check.create_index:
+        message.create_index = check.create_index
+    if check.modify_index:
+        message.modify_index = check.modify_index
+
+
+def check_from_proto(message: catalog_pb2.Check) -> Check:
+    return Check(
+        node=message.node,
+        check_id=message.check_id or message.name,
+        name=message.name,
+        status=status_from_proto(message.status),
+        notes=message.notes,
+        output=message.output,
+        service_id=message.service_id,
+        service_name=message.service_name,
+        service_tags=tuple(message.service_tags),
+        type=message.type,
+        definition=definition_from_proto(message.definition) if message.HasField("definition") else NO_DEFINITION,
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+    )
+
+
+def instance_to_proto(instance: ServiceInstance) -> catalog_pb2.ServiceInstance:
+    message = catalog_pb2.ServiceInstance()
+    _fill_node(message.node, instance.node)
+    _fill_service(message.service, instance.service)
+    for check in instance.checks:
+        _fill_check(message.checks.add(), check)
+    return message
+
+
+def instance_from_proto(message: catalog_pb2.ServiceInstance) -> ServiceInstance:
+    return ServiceInstance(
+        node_from_proto(message.node), service_from_proto(message.service), tuple(check_from_proto(check) for check in message.checks)
+    )
+
+
+def summary_to_proto(summary: ServiceSummary) -> catalog_pb2.ServiceSummary:
+    return catalog_pb2.ServiceSummary(name=summary.name, tags=summary.tags, instances=summary.instances)
+
+
+def summary_from_proto(message: catalog_pb2.ServiceSummary) -> ServiceSummary:
+    return ServiceSummary(message.name, tuple(message.tags), message.instances)
+
+
+def registration_to_proto(registration: Registration) -> catalog_pb2.Registration:
+    message = catalog_pb2.Registration()
+    _fill_node(message.node, registration.node)
+    if registration.skip_node_update:
+        message.skip_node_update = True
+    if registration.service is not None:
+        _fill_service(message.service, registration.service)
+    for check in registration.checks:
+        _fill_check(message.checks.add(), check)
+    if registration.session:
+        message.session = registration.session
+    return message
+
+
+def registration_from_proto(message: catalog_pb2.Registration) -> Registration:
+    if not message.HasField("node"):
+        raise BadRequest("registration.node is required", field="registration.node")
+    return Registration(
+        node=node_from_proto(message.node),
+        skip_node_update=message.skip_node_update,
+        service=service_from_proto(message.service) if message.HasField("service") else None,
+        checks=tuple(check_from_proto(check) for check in message.checks),
+        session=message.session,
+    )
+
+
+def deregistration_to_proto(removal: Deregistration) -> catalog_pb2.Deregistration:
+    return catalog_pb2.Deregistration(node=removal.node, service_id=removal.service_id, check_id=removal.check_id)
+
+
+def deregistration_from_proto(message: catalog_pb2.Deregistration) -> Deregistration:
+    return Deregistration(message.node, message.service_id, message.check_id)
+
+
+def autopilot_to_proto(settings: AutopilotConfiguration) -> catalog_pb2.AutopilotConfiguration:
+    """Durations go in whole milliseconds."""
+    return catalog_pb2.AutopilotConfiguration(
+        cleanup_dead_servers=settings.cleanup_dead_servers,
+        last_contact_threshold_ms=round(settings.last_contact_threshold_s * 1000),
+        max_trailing_logs=settings.max_trailing_logs,
+        min_quorum=settings.min_quorum,
+        server_stabilization_time_ms=round(settings.server_stabilization_time_s * 1000),
+        create_index=settings.create_index,
+        modify_index=settings.modify_index,
+    )
+
+
+def autopilot_from_proto(message: catalog_pb2.AutopilotConfiguration) -> AutopilotConfiguration:
+    return AutopilotConfiguration(
+        cleanup_dead_servers=message.cleanup_dead_servers,
+        last_contact_threshold_s=message.last_contact_threshold_ms / 1000,
+        max_trailing_logs=message.max_trailing_logs,
+        min_quorum=message.min_quorum,
+        server_stabilization_time_s=message.server_stabilization_time_ms / 1000,
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+    )
+
+
+def autopilot_change_to_proto(change: AutopilotChange) -> catalog_pb2.AutopilotChange:
+    return catalog_pb2.AutopilotChange(configuration=autopilot_to_proto(change.configuration), only_at_index=change.only_at_index)
+
+
+def autopilot_change_from_proto(message: catalog_pb2.AutopilotChange) -> AutopilotChange:
+    if not message.HasField("configuration"):
+        raise BadRequest("change.configuration is required", field="change.configuration")
+    only_at_index = message.only_at_index if message.HasField("only_at_index") else None
+    return AutopilotChange(autopilot_from_proto(message.configuration), only_at_index)
+
+
+_SERVER_FIELDS = (
+    "id", "name", "address", "serf_status", "version", "leader", "voter", "last_term", "last_index", "healthy", "stable_since_ns",
+    "reason",
+)  # fmt: skip
+
+
+def autopilot_state_to_proto(state: AutopilotState) -> catalog_pb2.GetAutopilotResponse:
+    servers = [
+        catalog_pb2.AutopilotServer(**{name: getattr(server, name) for name in _SERVER_FIELDS}, last_contact_ms=server.last_contact_ms)
+        for server in state.servers
+    ]
+    return catalog_pb2.GetAutopilotResponse(
+        configuration=autopilot_to_proto(state.configuration), servers=servers, failure_tolerance=state.failure_tolerance
+    )
+
+
+def autopilot_state_from_proto(message: catalog_pb2.GetAutopilotResponse) -> AutopilotState:
+    servers = [
+        AutopilotServer(
+            **{name: getattr(server, name) for name in _SERVER_FIELDS},
+            last_contact_ms=server.last_contact_ms if server.HasField("last_contact_ms") else None,
+        )
+        for server in message.servers
+    ]
+    return AutopilotState(autopilot_from_proto(message.configuration), servers, message.failure_tolerance)
+
+
+def coordinate_to_proto(coordinate: Coordinate) -> gossip_pb2.Coordinate:
+    return gossip_pb2.Coordinate(vec=coordinate.vector, error=coordinate.error, adjustment=coordinate.adjustment, height=coordinate.height)
+
+
+def coordinate_from_proto(message: gossip_pb2.Coordinate) -> Coordinate:
+    return Coordinate(tuple(message.vec), message.error, message.adjustment, message.height)
+
+
+def coordinate_update_to_proto(update: CoordinateUpdate) -> catalog_pb2.CoordinateUpdate:
+    return catalog_pb2.CoordinateUpdate(node=update.node, coordinate=coordinate_to_proto(update.coordinate))
+
+
+def coordinate_update_from_proto(message: catalog_pb2.CoordinateUpdate) -> CoordinateUpdate:
+    if not message.HasField("coordinate"):
+        raise BadRequest("update.coordinate is required", field="update.coordinate")
+    return CoordinateUpdate(message.node, coordinate_from_proto(message.coordinate))
+
+
+def coordinates_to_proto(coordinates: Mapping[str, Coordinate]) -> list[gossip_pb2.MemberCoordinate]:
+    """Converts coordinates by node name to a list in order of name."""
+    return [
+        gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinate))
+        for name, coordinate in sorted(coordinates.items())
+    ]
+
+
+def coordinates_from_proto(messages: Iterable[gossip_pb2.MemberCoordinate]) -> dict[str, Coordinate]:
+    return {message.name: coordinate_from_proto(message.coordinate) for message in messages}
+
+
+def consistency_from_proto(number: int) -> Consistency:
+    """Converts a consistency. Unspecified means the default. Raises ``BadRequest`` for an unknown number."""
+    try:
+        return Consistency(number or Consistency.DEFAULT.value)
+    except ValueError:
+        raise BadRequest(f"consistency {number} is not one that this version knows", field="consistency") from None
+
+
+def topic_to_proto(topic: Topic) -> catalog_stream_pb2.Topic:
+    return catalog_stream_pb2.Topic(kind=catalog_stream_pb2.TopicKind.ValueType(topic.kind.value), name=topic.name)
+
+
+def topic_from_proto(message: catalog_stream_pb2.Topic) -> Topic:
+    try:
+        return Topic(TopicKind(message.kind), message.name)
+    except ValueError:
+        raise BadRequest(f"topic.kind {message.kind} is not one that this version knows", field="topic.kind") from None
+
+
+def event_to_proto(event: Event) -> event_pb2.Event:
+    return event_pb2.Event(
+        id=event.id,
+        name=event.name,
+        payload=event.payload,
+        node_filter=event.node_filter,
+        service_filter=event.service_filter,
+        tag_filter=event.tag_filter,
+        version=event.version,
+        ltime=event.ltime,
+    )
+
+
+def event_from_proto(message: event_pb2.Event) -> Event:
+    return Event(
+        id=message.id,
+        name=message.name,
+        payload=message.payload,
+        node_filter=message.node_filter,
+        service_filter=message.service_filter,
+        tag_filter=message.tag_filter,
+        version=message.version or VERSION,
+        ltime=message.ltime,
+    )

@@ -1,0 +1,321 @@
+"""Converts the records and commands of access control to protobuf messages and back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from rostra.common.model.access import (
+    AccessKind,
+    AccessRecord,
+    AuthMethod,
+    BeginAccess,
+    BindingRule,
+    Bootstrap,
+    ExpireTokens,
+    Link,
+    NodeIdentity,
+    Policy,
+    RemoveAccess,
+    Role,
+    ServiceIdentity,
+    SetAccess,
+    TemplatedPolicy,
+    Token,
+    TokenGrants,
+)
+from rostra.errors import BadRequest
+from rostra.v1 import acl_pb2, command_pb2
+
+
+def policy_to_proto(policy: Policy) -> acl_pb2.AclPolicy:
+    return acl_pb2.AclPolicy(
+        id=policy.id,
+        name=policy.name,
+        description=policy.description,
+        rules=policy.rules,
+        datacenters=policy.datacenters,
+        create_index=policy.create_index,
+        modify_index=policy.modify_index,
+        origin=policy.origin,
+    )
+
+
+def policy_from_proto(message: acl_pb2.AclPolicy) -> Policy:
+    return Policy(
+        id=message.id,
+        name=message.name,
+        description=message.description,
+        rules=message.rules,
+        datacenters=tuple(message.datacenters),
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+        origin=message.origin,
+    )
+
+
+def role_to_proto(role: Role) -> acl_pb2.AclRole:
+    return acl_pb2.AclRole(
+        id=role.id,
+        name=role.name,
+        description=role.description,
+        policies=_links_to_proto(role.policies),
+        service_identities=_services_to_proto(role.service_identities),
+        node_identities=_nodes_to_proto(role.node_identities),
+        templated_policies=_templated_to_proto(role.templated_policies),
+        create_index=role.create_index,
+        modify_index=role.modify_index,
+        origin=role.origin,
+    )
+
+
+def role_from_proto(message: acl_pb2.AclRole) -> Role:
+    return Role(
+        id=message.id,
+        name=message.name,
+        description=message.description,
+        policies=_links_from_proto(message.policies),
+        service_identities=_services_from_proto(message.service_identities),
+        node_identities=_nodes_from_proto(message.node_identities),
+        templated_policies=_templated_from_proto(message.templated_policies),
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+        origin=message.origin,
+    )
+
+
+def token_to_proto(token: Token) -> acl_pb2.AclToken:
+    return acl_pb2.AclToken(
+        accessor_id=token.accessor_id,
+        secret_id=token.secret_id,
+        description=token.description,
+        policies=_links_to_proto(token.policies),
+        roles=_links_to_proto(token.roles),
+        service_identities=_services_to_proto(token.service_identities),
+        node_identities=_nodes_to_proto(token.node_identities),
+        templated_policies=_templated_to_proto(token.templated_policies),
+        local=token.is_local,
+        create_time_ns=token.create_time_ns,
+        expiration_time_ns=token.expiration_time_ns,
+        auth_method=token.auth_method,
+        create_index=token.create_index,
+        modify_index=token.modify_index,
+        origin=token.origin,
+    )
+
+
+def token_from_proto(message: acl_pb2.AclToken) -> Token:
+    return Token(
+        accessor_id=message.accessor_id,
+        secret_id=message.secret_id,
+        description=message.description,
+        policies=_links_from_proto(message.policies),
+        roles=_links_from_proto(message.roles),
+        service_identities=_services_from_proto(message.service_identities),
+        node_identities=_nodes_from_proto(message.node_identities),
+        templated_policies=_templated_from_proto(message.templated_policies),
+        is_local=message.local,
+        create_time_ns=message.create_time_ns,
+        expiration_time_ns=message.expiration_time_ns,
+        auth_method=message.auth_method,
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+        origin=message.origin,
+    )
+
+
+def auth_method_to_proto(method: AuthMethod) -> acl_pb2.AclAuthMethod:
+    return acl_pb2.AclAuthMethod(
+        name=method.name,
+        type=method.type,
+        display_name=method.display_name,
+        description=method.description,
+        max_token_ttl_ns=method.max_token_ttl_ns,
+        token_locality=method.token_locality,
+        config=method.config,
+        create_index=method.create_index,
+        modify_index=method.modify_index,
+    )
+
+
+def auth_method_from_proto(message: acl_pb2.AclAuthMethod) -> AuthMethod:
+    return AuthMethod(
+        name=message.name,
+        type=message.type,
+        display_name=message.display_name,
+        description=message.description,
+        max_token_ttl_ns=message.max_token_ttl_ns,
+        token_locality=message.token_locality,
+        config=message.config or "{}",
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+    )
+
+
+def binding_rule_to_proto(rule: BindingRule) -> acl_pb2.AclBindingRule:
+    return acl_pb2.AclBindingRule(
+        id=rule.id,
+        description=rule.description,
+        auth_method=rule.auth_method,
+        selector=rule.selector,
+        bind_type=rule.bind_type,
+        bind_name=rule.bind_name,
+        template_variable=rule.template_variable,
+        create_index=rule.create_index,
+        modify_index=rule.modify_index,
+    )
+
+
+def binding_rule_from_proto(message: acl_pb2.AclBindingRule) -> BindingRule:
+    return BindingRule(
+        id=message.id,
+        description=message.description,
+        auth_method=message.auth_method,
+        selector=message.selector,
+        bind_type=message.bind_type,
+        bind_name=message.bind_name,
+        template_variable=message.template_variable,
+        create_index=message.create_index,
+        modify_index=message.modify_index,
+    )
+
+
+def bootstrap_to_proto(bootstrap: Bootstrap) -> command_pb2.AccessBootstrap:
+    return command_pb2.AccessBootstrap(
+        accessor_id=bootstrap.accessor_id, create_index=bootstrap.create_index, modify_index=bootstrap.modify_index
+    )
+
+
+def bootstrap_from_proto(message: command_pb2.AccessBootstrap) -> Bootstrap:
+    return Bootstrap(message.accessor_id, message.create_index, message.modify_index)
+
+
+def access_record_to_proto(record: AccessRecord) -> acl_pb2.AclRecord:
+    match record:
+        case Policy():
+            return acl_pb2.AclRecord(policy=policy_to_proto(record))
+        case Role():
+            return acl_pb2.AclRecord(role=role_to_proto(record))
+        case Token():
+            return acl_pb2.AclRecord(token=token_to_proto(record))
+        case AuthMethod():
+            return acl_pb2.AclRecord(auth_method=auth_method_to_proto(record))
+        case BindingRule():
+            return acl_pb2.AclRecord(binding_rule=binding_rule_to_proto(record))
+
+
+def access_record_from_proto(message: acl_pb2.AclRecord) -> AccessRecord:
+    """Converts a record. Raises ``BadRequest`` if there is none, or one of an unknown kind."""
+    match message.WhichOneof("record"):
+        case "policy":
+            return policy_from_proto(message.policy)
+        case "role":
+            return role_from_proto(message.role)
+        case "token":
+            return token_from_proto(message.token)
+        case "auth_method":
+            return auth_method_from_proto(message.auth_method)
+        case "binding_rule":
+            return binding_rule_from_proto(message.binding_rule)
+        case _:
+            raise BadRequest("the record is missing, or of no kind that this version knows", field="record")
+
+
+def access_kind_from_proto(kind: int) -> AccessKind:
+    """Converts a kind of record. Raises ``BadRequest`` for an unknown one."""
+    try:
+        return AccessKind(kind)
+    except ValueError:
+        raise BadRequest(f"{kind} is no kind of record that this version knows", field="kind") from None
+
+
+def set_access_to_proto(command: SetAccess) -> command_pb2.SetAccess:
+    return command_pb2.SetAccess(record=access_record_to_proto(command.record), create=command.create)
+
+
+def set_access_from_proto(message: command_pb2.SetAccess) -> SetAccess:
+    return SetAccess(access_record_from_proto(message.record), message.create)
+
+
+def remove_access_to_proto(command: RemoveAccess) -> command_pb2.RemoveAccess:
+    return command_pb2.RemoveAccess(kind=acl_pb2.AclKind.ValueType(command.kind.value), id=command.id)
+
+
+def remove_access_from_proto(message: command_pb2.RemoveAccess) -> RemoveAccess:
+    return RemoveAccess(access_kind_from_proto(message.kind), message.id)
+
+
+def begin_access_to_proto(command: BeginAccess) -> command_pb2.BeginAccess:
+    token = None if command.token is None else token_to_proto(command.token)
+    return command_pb2.BeginAccess(token=token, configured=command.configured, reset_index=command.reset_index)
+
+
+def begin_access_from_proto(message: command_pb2.BeginAccess) -> BeginAccess:
+    token = token_from_proto(message.token) if message.HasField("token") else None
+    return BeginAccess(token, message.configured, message.reset_index)
+
+
+def expire_tokens_to_proto(command: ExpireTokens) -> command_pb2.ExpireTokens:
+    return command_pb2.ExpireTokens()
+
+
+def expire_tokens_from_proto(message: command_pb2.ExpireTokens) -> ExpireTokens:
+    return ExpireTokens()
+
+
+def _links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:
+    return [acl_pb2.AclLink(id=link.id, name=link.name) for link in links]
+
+
+def _links_from_proto(messages: Iterable[Any]) -> tuple[Link, ...]:
+    return tuple(Link(message.id, message.name) for message in messages)
+
+
+def _services_to_proto(services: Iterable[ServiceIdentity]) -> list[acl_pb2.AclServiceIdentity]:
+    return [acl_pb2.AclServiceIdentity(service=each.service, datacenters=each.datacenters) for each in services]
+
+
+def _services_from_proto(messages: Iterable[Any]) -> tuple[ServiceIdentity, ...]:
+    return tuple(ServiceIdentity(message.service, tuple(message.datacenters)) for message in messages)
+
+
+def _nodes_to_proto(nodes: Iterable[NodeIdentity]) -> list[acl_pb2.AclNodeIdentity]:
+    return [acl_pb2.AclNodeIdentity(node=each.node, datacenter=each.datacenter) for each in nodes]
+
+
+def _nodes_from_proto(messages: Iterable[Any]) -> tuple[NodeIdentity, ...]:
+    return tuple(NodeIdentity(message.node, message.datacenter) for message in messages)
+
+
+def token_grants_to_proto(grants: TokenGrants) -> acl_pb2.AclGrants:
+    return acl_pb2.AclGrants(
+        token=token_to_proto(grants.token),
+        policies=map(policy_to_proto, grants.policies),
+        roles=map(role_to_proto, grants.roles),
+        denies_by_default=grants.denies_by_default,
+        report_only=grants.report_only,
+        visible_catalog=grants.visible_catalog,
+        visible_sessions=grants.visible_sessions,
+        visible_keys=grants.visible_keys,
+    )
+
+
+def token_grants_from_proto(message: acl_pb2.AclGrants) -> TokenGrants:
+    return TokenGrants(
+        token=token_from_proto(message.token),
+        policies=tuple(map(policy_from_proto, message.policies)),
+        roles=tuple(map(role_from_proto, message.roles)),
+        denies_by_default=message.denies_by_default,
+        report_only=message.report_only,
+        visible_catalog=message.visible_catalog,
+        visible_sessions=message.visible_sessions,
+        visible_keys=message.visible_keys,
+    )
+
+
+def _templated_to_proto(policies: Iterable[TemplatedPolicy]) -> list[acl_pb2.AclTemplatedPolicy]:
+    return [acl_pb2.AclTemplatedPolicy(template=each.template, name=each.name, datacenters=each.datacenters) for each in policies]
+
+
+def _templated_from_proto(messages: Iterable[Any]) -> tuple[TemplatedPolicy, ...]:
+    return tuple(TemplatedPolicy(message.template, message.name, tuple(message.datacenters)) for message in messages)

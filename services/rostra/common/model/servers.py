@@ -1,0 +1,67 @@
+"""How other agents recognize a server: the tags of its member in gossip, and its service in the catalog.
+
+The tags differ from Consul's. So a real Consul agent never uses a rostra server, and rostra never uses a Consul server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.addresses import host_port
+from rostra.common.model.catalog import CONSUL_SERVICE, Service
+from rostra.common.model.members import Member, MemberStatus
+
+ROLE_TAG: Final = "role"
+SERVER_ROLE: Final = "rostra"
+CLIENT_ROLE: Final = "rostra-client"
+
+
+class Datacenter(Struct, frozen=True):
+    """A datacenter in the WAN pool. ``servers`` has ``HOST:PORT`` of port 8300 of each living server."""
+
+    name: str
+    servers: Sequence[str] = ()
+
+
+def server_address(member: Member) -> str:
+    """HOST:PORT of the server's gRPC port, 8300 by default."""
+    return host_port(member.address, member.tags["port"])
+
+
+def is_server(tags: Mapping[str, str], datacenter: str) -> bool:
+    """Whether a member with these tags is a rostra server of that datacenter."""
+    return tags.get(ROLE_TAG) == SERVER_ROLE and tags.get("dc") == datacenter and tags.get("port", "").isdecimal()
+
+
+def choose_server(claims: Sequence[Member], known_address: str) -> Member | None:
+    """Chooses between several servers with the same node ID: the living one at the known address, else the only living one. Returns None if
+    several are alive, all at other addresses: some run on a copy of a data folder, and it is unknown which. If none is alive, the one at
+    the known address counts, else the last."""
+    alive = [member for member in claims if member.status is MemberStatus.ALIVE]
+    at_known_address = [member for member in alive or claims if server_address(member) == known_address]
+    if at_known_address or len(alive) > 1:
+        return at_known_address[0] if at_known_address else None
+    return alive[0] if alive else claims[-1]
+
+
+def is_rostra_agent(tags: Mapping[str, str], datacenter: str) -> bool:
+    """Whether a member with these tags is a rostra agent of that datacenter, server or client."""
+    return tags.get(ROLE_TAG) in (SERVER_ROLE, CLIENT_ROLE) and tags.get("dc") == datacenter
+
+
+def consul_service(server_port: int) -> Service:
+    """The service on every server's node. The leader and the server itself both register it, so both must use this function."""
+    return Service(id=CONSUL_SERVICE, name=CONSUL_SERVICE, port=server_port)
+
+
+def tagged_addresses(address: str, wan_address: str = "") -> dict[str, str]:
+    """A node's addresses under Consul's tags: ``lan`` and ``wan``, and the same with the address family, for example ``lan_ipv4``."""
+    tagged = {}
+    for tag, host in (("lan", address), ("wan", wan_address or address)):
+        if host:
+            tagged[tag] = host
+            tagged[f"{tag}_{'ipv6' if ':' in host else 'ipv4'}"] = host
+    return tagged

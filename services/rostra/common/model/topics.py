@@ -1,0 +1,106 @@
+"""Topics: the parts of the catalog that clients can watch, and their entries (docs/architecture.md, "A read")."""
+
+from __future__ import annotations
+
+import enum
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.access import TokenGrants
+from rostra.common.model.catalog import Check, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.keys import KeyValue, key_text
+from rostra.common.model.sessions import Session
+
+SEPARATOR: Final = "\0"
+"""Joins the parts of an entry's key. NUL sorts before all other characters, so keys sort by their parts."""
+
+
+class TopicKind(enum.IntEnum):
+    """The type of a topic. The value is the number in the contract."""
+
+    NODES = 1
+    SERVICES = 2
+    SERVICE = 3
+    NODE = 4
+    CHECKS = 5
+    KEY = 6
+    KEYS = 7
+    SESSIONS = 8
+    ACCESS = 9
+    QUERIES = 10
+
+    __hash__ = object.__hash__  # faster: Enum's own is a Python function, and each read looks up by topic
+
+
+class Topic(Struct, frozen=True, gc=False):
+    """A part of the catalog. ``name`` is a service, a node, a state of checks ("any" for all), a key or prefix as ``key_text``, or the
+    digest of a secret. It is empty for lists. ``visible_set`` names what its reader may see; empty: what everybody may see."""
+
+    kind: TopicKind
+    name: str = ""
+    visible_set: str = ""
+
+
+NODES: Final = Topic(TopicKind.NODES)
+SERVICES: Final = Topic(TopicKind.SERVICES)
+ANY_CHECKS: Final = Topic(TopicKind.CHECKS, "any")
+SESSIONS_TOPIC: Final = Topic(TopicKind.SESSIONS)
+ACCESS_TOPIC: Final = Topic(TopicKind.ACCESS)
+"""Has no entries, because nobody may see all of them. Its index shows that a record of access control changed."""
+QUERIES_TOPIC: Final = Topic(TopicKind.QUERIES)
+"""Has no entries, because queries contain tokens. Its index shows that a query changed."""
+
+Value: TypeAlias = Node | ServiceSummary | ServiceInstance | Service | Check | KeyValue | Session | TokenGrants
+
+
+class Entry(Struct, frozen=True):
+    """One entry of a topic. ``index`` is the log index of its last change that this topic shows. ``value`` is None if it was removed."""
+
+    key: str
+    index: int
+    value: Value | None
+
+
+def token_topic(digest: bytes) -> Topic:
+    """The topic of what a token may do. Its only entry has the empty key."""
+    return Topic(TopicKind.ACCESS, digest.hex())
+
+
+def key_topic(key: bytes) -> Topic:
+    """The topic of one key."""
+    return Topic(TopicKind.KEY, key_text(key))
+
+
+def keys_topic(prefix: bytes) -> Topic:
+    """The topic of all keys with that prefix."""
+    return Topic(TopicKind.KEYS, key_text(prefix))
+
+
+def node_key(name: str) -> str:
+    """Key in the topic of all nodes. Names are compared without case, so the key is in lower case."""
+    return name.lower()
+
+
+def instance_key(node: str, service_id: str) -> str:
+    """Key in ``service:NAME``."""
+    return f"{node}{SEPARATOR}{service_id}"
+
+
+def check_key(node: str, check_id: str) -> str:
+    """Key in ``checks:STATE``."""
+    return f"{node}{SEPARATOR}{check_id}"
+
+
+NODE_ENTRY_KEY: Final = "node"
+"""Key of the node itself in ``node:NAME``. By key, the checks come first, then the node, then the services."""
+
+
+def node_service_key(service_id: str) -> str:
+    """Key of a service in ``node:NAME``."""
+    return f"service{SEPARATOR}{service_id}"
+
+
+def node_check_key(check_id: str) -> str:
+    """Key of a check in ``node:NAME``."""
+    return f"check{SEPARATOR}{check_id}"

@@ -1,0 +1,171 @@
+"""Client of ``AgentService``: the services and checks of one node, and its agent. Takes and returns domain values."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from typing import Final, TypeVar
+
+from grpc import aio
+from msgspec import Struct, field
+
+from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Service
+from rostra.common.model.identity import Identity
+from rostra.common.model.proto import check_from_proto, definition_to_proto, service_from_proto, service_to_proto, status_to_proto
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.pages import all_pages
+from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.v1 import agent_pb2
+from rostra.v1.agent_pb2_grpc import AgentServiceStub
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
+LEAVE_TIMEOUT_S: Final = 60.0
+"""Leaving takes longer than other calls, since the agent first waits for the configured drain time."""
+
+
+class LocalCheck(Struct, frozen=True):
+    """A check to register with an agent. The agent creates an ID if ``check_id`` is empty."""
+
+    name: str = ""
+    check_id: str = ""
+    notes: str = ""
+    status: HealthStatus = HealthStatus.CRITICAL
+    definition: CheckDefinition = NO_DEFINITION
+    service_id: str = ""
+
+
+class AgentDescription(Struct, frozen=True):
+    """An agent: its node, its version, its effective configuration (a JSON object with Consul's key names), and groups of statistics."""
+
+    identity: Identity
+    version: str
+    config_json: str = "{}"
+    stats: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+
+
+class AgentClient:
+    """Methods raise the same ``rostra.errors`` as the agent."""
+
+    def __init__(self, channel: aio.Channel) -> None:
+        self._stub = AgentServiceStub(channel)
+
+    async def get_self(self, timeout_s: float = HOLD_S) -> AgentDescription:
+        """The identity, version, configuration and statistics of the agent."""
+        answer = await _call(self._stub.GetSelf, agent_pb2.GetSelfRequest(), timeout_s)
+        node = answer.node
+        return AgentDescription(
+            identity=Identity(node.name, node.id, node.datacenter, server=answer.server),
+            version=answer.version,
+            config_json=answer.config_json or "{}",
+            stats={name: dict(group.values) for name, group in answer.stats.items()},
+        )
+
+    async def get_host(self) -> str:
+        """Facts about the machine as a JSON object, in the shape of ``/v1/agent/host``."""
+        return str((await _call(self._stub.GetHost, agent_pb2.GetHostRequest(), HOLD_S)).facts_json)
+
+    async def list_services(self, *, service_id: str = "", name: str = "", timeout_s: float = HOLD_S) -> Sequence[Service]:
+        """The services of this node, in order of ID. ``service_id`` and ``name`` select services."""
+
+        def ask(after: str) -> Awaitable[agent_pb2.ListLocalServicesResponse]:
+            request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
+            return _call(self._stub.ListLocalServices, request, timeout_s)
+
+        pages = all_pages(ask, lambda answer: str(answer.services[-1].id))
+        return [service_from_proto(service) async for answer in pages for service in answer.services]
+
+    async def wait_for_service(self, known: Service, wait_s: float) -> Service:
+        """Waits until the service with the ID of ``known`` differs from ``known``, for at most ``wait_s``. Returns its current state.
+        Raises ``NotFound`` if there is no such service."""
+        request = agent_pb2.WaitForLocalServiceRequest(known=service_to_proto(known), timeout_ms=round(wait_s * 1000))
+        answer = await _call(self._stub.WaitForLocalService, request, wait_s + HOLD_S)
+        return service_from_proto(answer.service)
+
+    async def list_checks(self, *, concerning: Sequence[str] = (), timeout_s: float = HOLD_S) -> Sequence[Check]:
+        """The checks of this node, in order of ID. ``concerning``: only those of these services, by ID, and of the node itself."""
+
+        def ask(after: str) -> Awaitable[agent_pb2.ListLocalChecksResponse]:
+            request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
+            return _call(self._stub.ListLocalChecks, request, timeout_s)
+
+        pages = all_pages(ask, lambda answer: str(answer.checks[-1].check_id))
+        return [check_from_proto(check) async for answer in pages for check in answer.checks]
+
+    async def register_service(
+        self, service: Service, checks: Sequence[LocalCheck] = (), *, replace_existing_checks: bool = False, token: str = ""
+    ) -> None:
+        """Adds or replaces a service and its checks."""
+        request = agent_pb2.RegisterServiceRequest(
+            service=service_to_proto(service),
+            checks=[_local_check_to_proto(check) for check in checks],
+            replace_existing_checks=replace_existing_checks,
+            token=token,
+        )
+        await _call(self._stub.RegisterService, request, HOLD_S)
+
+    async def deregister_service(self, service_id: str) -> None:
+        """Removes a service. Raises ``NotFound`` if the node has no such service."""
+        await _call(self._stub.DeregisterService, agent_pb2.DeregisterServiceRequest(service_id=service_id), HOLD_S)
+
+    async def register_check(self, check: LocalCheck, *, token: str = "") -> None:
+        """Adds or replaces a check."""
+        await _call(self._stub.RegisterCheck, agent_pb2.RegisterCheckRequest(check=_local_check_to_proto(check), token=token), HOLD_S)
+
+    async def deregister_check(self, check_id: str) -> None:
+        """Removes a check. Raises ``NotFound`` if the node has no such check."""
+        await _call(self._stub.DeregisterCheck, agent_pb2.DeregisterCheckRequest(check_id=check_id), HOLD_S)
+
+    async def update_ttl(self, check_id: str, status: HealthStatus, output: str) -> None:
+        """Updates a TTL check. Raises ``NotFound`` if the node has no such TTL check."""
+        request = agent_pb2.UpdateTtlRequest(check_id=check_id, status=status_to_proto(status), output=output)
+        await _call(self._stub.UpdateTtl, request, HOLD_S)
+
+    async def set_maintenance(self, enable: bool, reason: str = "", service_id: str = "") -> None:
+        """Sets the maintenance mode of the node, or of one service. Raises ``NotFound`` if the node has no such service."""
+        request = agent_pb2.SetMaintenanceRequest(service_id=service_id, enable=enable, reason=reason)
+        await _call(self._stub.SetMaintenance, request, HOLD_S)
+
+    async def set_token(self, slot: str, secret: str) -> None:
+        """Replaces one of the agent's own tokens; an empty secret removes it. Raises ``NotFound`` for an unknown slot."""
+        await _call(self._stub.SetToken, agent_pb2.SetTokenRequest(type=slot, secret=secret), HOLD_S)
+
+    async def leave(self) -> None:
+        """Makes the agent leave the cluster. Returns when the cluster has been informed; the agent then stops."""
+        await _call(self._stub.Leave, agent_pb2.AgentServiceLeaveRequest(), LEAVE_TIMEOUT_S)
+
+    async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
+        """Reloads the configuration. Returns the keys whose new values are in force, and the keys that need a restart."""
+        answer = await _call(self._stub.Reload, agent_pb2.ReloadRequest(), HOLD_S)
+        return tuple(answer.applied), tuple(answer.needs_restart)
+
+    async def stream_logs(self, level: str = "info", *, json: bool = False) -> AsyncIterator[str]:
+        """Yields new log lines until the caller stops. If the caller is too slow, one line reports how many were dropped."""
+        call = self._stub.StreamLogs(agent_pb2.StreamLogsRequest(level=level, json=json))
+        try:
+            async for message in call:
+                if readable(message).lost:
+                    yield f"[{message.lost} lines lost: this reader was too slow]"
+                yield message.line
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None
+        finally:
+            call.cancel()
+
+
+async def _call(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, timeout_s: float) -> Response:
+    try:
+        return readable(await method(request, timeout=timeout_s))
+    except aio.AioRpcError as error:
+        raise error_from_rpc(error) from None
+
+
+def _local_check_to_proto(check: LocalCheck) -> agent_pb2.LocalCheck:
+    return agent_pb2.LocalCheck(
+        check_id=check.check_id,
+        name=check.name,
+        notes=check.notes,
+        status=status_to_proto(check.status),
+        definition=definition_to_proto(check.definition),
+        service_id=check.service_id,
+    )

@@ -1,0 +1,255 @@
+"""Client of ``CatalogService``: single reads and writes of a catalog. Takes and returns domain values."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from types import MappingProxyType
+from typing import Final, Generic, TypeVar
+
+from grpc import aio
+from msgspec import Struct
+
+from rostra.common.access.operations import GossipOperation
+from rostra.common.model.autopilot import AutopilotChange, AutopilotState
+from rostra.common.model.catalog import (
+    Check,
+    CoordinateUpdate,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    Service,
+    ServiceInstance,
+    ServiceSummary,
+)
+from rostra.common.model.consensus import Configuration, RaftMember
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.events import Event
+from rostra.common.model.proto import (
+    autopilot_change_to_proto,
+    autopilot_state_from_proto,
+    check_from_proto,
+    consistency_from_proto,
+    coordinate_update_to_proto,
+    coordinates_from_proto,
+    deregistration_to_proto,
+    event_to_proto,
+    instance_from_proto,
+    node_from_proto,
+    registration_to_proto,
+    service_from_proto,
+    status_to_proto,
+    summary_from_proto,
+)
+from rostra.common.model.servers import Datacenter
+from rostra.common.role_clients.calls import TIMEOUT_S, answer_of, request_header
+from rostra.common.role_clients.consensus import configuration_from_proto
+from rostra.v1 import catalog_pb2, common_pb2, raft_pb2
+from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+
+T = TypeVar("T")
+
+NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
+
+
+class ReadOptions(Struct, frozen=True):
+    """The consistency mode and the filter of a read. With ``wait_index``, the read waits until the index of the result is greater, for at
+    most ``wait_s``."""
+
+    consistency: Consistency = Consistency.DEFAULT
+    wait_index: int = 0
+    wait_s: float = 0.0
+    filter: str = ""
+
+
+class Result(Struct, Generic[T], frozen=True):
+    """An answer with the log index of its last change, and the freshness of the server's state."""
+
+    value: T
+    index: int
+    known_leader: bool
+    last_contact_ms: int
+    consistency: Consistency
+
+
+class NodeContent(Struct, frozen=True):
+    """A node with its services and checks."""
+
+    node: Node
+    services: Sequence[Service]
+    checks: Sequence[Check]
+
+
+DEFAULT: Final = ReadOptions()
+
+
+class CatalogClient:
+    """``datacenter`` is the target of the requests; empty means the server's datacenter. Methods raise ``rostra.errors``."""
+
+    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
+        self._stub = CatalogServiceStub(channel)
+        self._datacenter = datacenter
+
+    async def register(self, registration: Registration, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+        """Adds or updates a node, a service or checks. Returns the log index of the write."""
+        request = catalog_pb2.RegisterRequest(header=self._header(request_id, timeout_s), registration=registration_to_proto(registration))
+        return int((await answer_of(self._stub.Register(request, timeout=timeout_s))).index)
+
+    async def deregister(self, removal: Deregistration, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+        """Removes a node, a service or a check. Returns the log index of the write."""
+        request = catalog_pb2.DeregisterRequest(header=self._header(request_id, timeout_s), deregistration=deregistration_to_proto(removal))
+        return int((await answer_of(self._stub.Deregister(request, timeout=timeout_s))).index)
+
+    async def list_datacenters(self, timeout_s: float = TIMEOUT_S) -> Sequence[Datacenter]:
+        """The known datacenters, nearest first."""
+        answer = await answer_of(self._stub.ListDatacenters(catalog_pb2.ListDatacentersRequest(), timeout=timeout_s))
+        return [Datacenter(each.name, tuple(each.servers)) for each in answer.known]
+
+    async def update_coordinate(self, update: CoordinateUpdate, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+        """Stores the coordinate of a node. Returns the log index of the write."""
+        header = self._header(request_id, timeout_s)
+        request = catalog_pb2.UpdateCoordinateRequest(header=header, update=coordinate_update_to_proto(update))
+        return int((await answer_of(self._stub.UpdateCoordinate(request, timeout=timeout_s))).index)
+
+    async def list_node_coordinates(self, timeout_s: float = TIMEOUT_S, *, told_only: bool = False) -> Mapping[str, Coordinate]:
+        """The coordinates of the nodes of the datacenter, by node name. ``told_only``: only those set with ``update_coordinate``."""
+        request = catalog_pb2.ListNodeCoordinatesRequest(header=self._header(b"", timeout_s), told_only=told_only)
+        return coordinates_from_proto((await answer_of(self._stub.ListNodeCoordinates(request, timeout=timeout_s))).coordinates)
+
+    async def get_autopilot(self, timeout_s: float = TIMEOUT_S) -> AutopilotState:
+        """The autopilot configuration and the health of the servers, from the leader."""
+        request = catalog_pb2.GetAutopilotRequest(header=self._header(b"", timeout_s))
+        return autopilot_state_from_proto(await answer_of(self._stub.GetAutopilot(request, timeout=timeout_s)))
+
+    async def set_autopilot(self, change: AutopilotChange, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+        """Changes the autopilot configuration. Returns the log index of the write. Raises ``Conflict`` if it was changed meanwhile."""
+        header = self._header(request_id, timeout_s)
+        request = catalog_pb2.SetAutopilotRequest(header=header, change=autopilot_change_to_proto(change))
+        return int((await answer_of(self._stub.SetAutopilot(request, timeout=timeout_s))).index)
+
+    async def get_servers(self, *, from_leader: bool = True, timeout_s: float = TIMEOUT_S) -> Configuration:
+        """The Raft configuration, from the leader or from the server that answers."""
+        request = catalog_pb2.GetServersRequest(header=self._header(b"", timeout_s), from_leader=from_leader)
+        return configuration_from_proto((await answer_of(self._stub.GetServers(request, timeout=timeout_s))).servers)
+
+    async def remove_server(self, member: RaftMember, timeout_s: float = TIMEOUT_S) -> int:
+        """Removes a server from the Raft configuration. Returns the index of the new configuration. Raises ``NotFound``."""
+        peer = raft_pb2.PeerId(node_id=member.node_id, store_id=member.store_id)
+        request = catalog_pb2.RemoveServerRequest(header=self._header(b"", timeout_s), id=peer)
+        return int((await answer_of(self._stub.RemoveServer(request, timeout=timeout_s))).index)
+
+    async def hand_over_leadership(self, node_id: str = "", timeout_s: float = TIMEOUT_S) -> str:
+        """Transfers leadership to that node, or to the voter with the most entries. Returns the name of the new leader's node."""
+        request = catalog_pb2.HandOverLeadershipRequest(header=self._header(b"", timeout_s), node_id=node_id)
+        return str((await answer_of(self._stub.HandOverLeadership(request, timeout=timeout_s))).leader)
+
+    async def authorize(
+        self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S
+    ) -> None:
+        """Raises ``PermissionDenied`` if the token of the present task may not do the operation. ``member`` is the one that it is about."""
+        request = catalog_pb2.AuthorizeOperationRequest(
+            header=self._header(request_id, timeout_s), operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member
+        )
+        await answer_of(self._stub.AuthorizeOperation(request, timeout=timeout_s))
+
+    async def fire_event(self, event: Event, timeout_s: float = TIMEOUT_S) -> int:
+        """Sends a user event to every agent of the datacenter. Returns its Lamport time."""
+        request = catalog_pb2.FireEventRequest(header=self._header(b"", timeout_s), event=event_to_proto(event))
+        return int((await answer_of(self._stub.FireEvent(request, timeout=timeout_s))).ltime)
+
+    async def list_nodes(
+        self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING, timeout_s: float = TIMEOUT_S
+    ) -> Result[Sequence[Node]]:
+        """The nodes, in order of name."""
+        request = catalog_pb2.ListNodesRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta)
+        answer = await answer_of(self._stub.ListNodes(request, timeout=longest_s(options, timeout_s)))
+        return result_from([node_from_proto(node) for node in answer.nodes], answer.meta)
+
+    async def list_services(
+        self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING, timeout_s: float = TIMEOUT_S
+    ) -> Result[Sequence[ServiceSummary]]:
+        """The services, in order of name."""
+        request = catalog_pb2.ListServicesRequest(
+            header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta
+        )
+        answer = await answer_of(self._stub.ListServices(request, timeout=longest_s(options, timeout_s)))
+        return result_from([summary_from_proto(summary) for summary in answer.services], answer.meta)
+
+    async def list_service_instances(
+        self,
+        service: str,
+        options: ReadOptions = DEFAULT,
+        *,
+        tags: Iterable[str] = (),
+        node_meta: Mapping[str, str] = NOTHING,
+        passing_only: bool = False,
+        timeout_s: float = TIMEOUT_S,
+    ) -> Result[Sequence[ServiceInstance]]:
+        """The instances of a service that have all of the tags, in order of node and ID."""
+        request = catalog_pb2.ListServiceInstancesRequest(
+            header=self._header(b"", timeout_s),
+            options=options_to_proto(options),
+            service=service,
+            tags=tags,
+            node_meta=node_meta,
+            passing_only=passing_only,
+        )
+        answer = await answer_of(self._stub.ListServiceInstances(request, timeout=longest_s(options, timeout_s)))
+        return result_from([instance_from_proto(instance) for instance in answer.instances], answer.meta)
+
+    async def list_node_services(
+        self, node: str, options: ReadOptions = DEFAULT, *, timeout_s: float = TIMEOUT_S
+    ) -> Result[NodeContent | None]:
+        """The node with that name or ID, with its services and checks. None if there is no such node."""
+        request = catalog_pb2.ListNodeServicesRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node=node)
+        answer = await answer_of(self._stub.ListNodeServices(request, timeout=longest_s(options, timeout_s)))
+        content = None
+        if answer.HasField("node"):
+            services = [service_from_proto(service) for service in answer.services]
+            content = NodeContent(node_from_proto(answer.node), services, [check_from_proto(check) for check in answer.checks])
+        return result_from(content, answer.meta)
+
+    async def list_checks(
+        self,
+        options: ReadOptions = DEFAULT,
+        *,
+        node: str = "",
+        service: str = "",
+        state: HealthStatus | None = None,
+        node_meta: Mapping[str, str] = NOTHING,
+        timeout_s: float = TIMEOUT_S,
+    ) -> Result[Sequence[Check]]:
+        """The checks of ``node``, or else of ``service``, or else with ``state`` (None: any), in order of node and ID."""
+        request = catalog_pb2.ListChecksRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta)
+        if node:
+            request.node = node
+        elif service:
+            request.service = service
+        else:
+            request.state = status_to_proto(state) if state is not None else catalog_pb2.HEALTH_STATUS_UNSPECIFIED
+        answer = await answer_of(self._stub.ListChecks(request, timeout=longest_s(options, timeout_s)))
+        return result_from([check_from_proto(check) for check in answer.checks], answer.meta)
+
+    def _header(self, request_id: bytes, timeout_s: float) -> common_pb2.RequestHeader:
+        return request_header(self._datacenter, timeout_s, request_id)
+
+
+def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:
+    """The options as a message."""
+    return common_pb2.ReadOptions(
+        consistency=common_pb2.Consistency.ValueType(options.consistency.value),
+        wait_index=options.wait_index,
+        wait_ms=round(options.wait_s * 1000),
+        filter=options.filter,
+    )
+
+
+def longest_s(options: ReadOptions, timeout_s: float) -> float:
+    """The time limit of the call, which is longer for a blocking query."""
+    return timeout_s + (options.wait_s or 300.0) if options.wait_index else timeout_s
+
+
+def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
+    """An answer with the freshness that the server said."""
+    return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency))

@@ -1,0 +1,276 @@
+"""Client of ``CatalogStreamService``: the Watch and Write streams. Takes and returns domain values.
+
+Each stream is an async context manager. It exchanges Hellos at the start, and cancels the call at the end. One task may send and another
+may receive. Methods raise ``rostra.errors``. After an error the stream cannot be used any more.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from google.protobuf.message import DecodeError
+from grpc import aio
+from msgspec import Struct
+
+from rostra.common.access.modes import AccessMode
+from rostra.common.model.changes import Command
+from rostra.common.model.commands import EncodedCommand, encode_command
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.history import Place, Relation
+from rostra.common.model.identity import Identity
+from rostra.common.model.proto import topic_to_proto
+from rostra.common.model.proto_topics import entry_from_proto
+from rostra.common.model.topics import Entry
+from rostra.common.role_clients.messages import (
+    BarrierAnswer,
+    BarrierRequest,
+    Delta,
+    Ended,
+    Resumed,
+    SnapshotPart,
+    Subscribe,
+    Unsubscribe,
+    WatchEvent,
+    WatchRequest,
+    WriteResult,
+)
+from rostra.common.role_clients.streams import BidiStream, Request, Response, milliseconds
+from rostra.common.rpc.hello import make_hello
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.common.rpc.status import error_from_detail
+from rostra.common.rpc.time_slices import CHECK_EVERY, in_slices
+from rostra.errors import BadRequest, Unavailable
+from rostra.v1 import catalog_stream_pb2, common_pb2
+from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+
+MAX_WRITE_BYTES: Final = (1 << 20) - 1024
+"""Maximum size of a write. A message may have 1 MiB; this leaves room for the fields around a command."""
+
+_RELATIONS: Final = {each.value: each for each in Relation}
+
+
+class NumberedWrite(Struct, frozen=True):
+    """A write with the sequence number and the timeout of one attempt, the token that it acts for, and the address of the client."""
+
+    sequence: int
+    write: EncodedCommand
+    timeout_s: float
+    token: str = ""
+    client: str = ""
+
+
+def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
+    """Encodes a command, once for all attempts. Raises ``BadRequest`` if it is too large for a message."""
+    encoded = encode_command(command, request_id)
+    size = len(encoded.data)
+    if size > MAX_WRITE_BYTES:
+        raise BadRequest(f"the write takes {size} bytes; at most {MAX_WRITE_BYTES} are allowed", field="body")
+    return encoded
+
+
+class CatalogStreamClient:
+    """``role`` is the role of the caller, which must close the channel, and ``access`` its mode. The catalog forwards streams for
+    another ``datacenter``."""
+
+    def __init__(
+        self, channel: aio.Channel, identity: Identity, role: str, datacenter: str = "", access: AccessMode = AccessMode.UNKNOWN
+    ) -> None:
+        self._stub = CatalogStreamServiceStub(channel)
+        self.is_near = isinstance(channel, InProcessChannel)
+        self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
+
+    def watch(self, place: Place | None = None) -> WatchStream:
+        """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare."""
+        watch_id = secrets.randbits(63) | 1
+        opening = catalog_stream_pb2.WatchRequest(hello=self._hello, watch_id=watch_id)
+        if place is not None:
+            opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
+        return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
+
+    def write(self, watch_id: int = 0) -> WriteStream:
+        """A Write stream. Use it as an async context manager. ``watch_id`` names this process's Watch stream to the same catalog, which
+        then reports the index of each write on that stream too. It is not used for a catalog in this process."""
+        opening = catalog_stream_pb2.WriteRequest(hello=self._hello, watch_id=0 if self.is_near else watch_id)
+        return WriteStream(self._stub.Write, opening)
+
+
+class _CatalogStream(BidiStream[Request, Response]):
+    """``access`` is the mode of the catalog. ``refusal`` is why it refuses all requests; empty if it serves."""
+
+    access = AccessMode.UNKNOWN
+    refusal = ""
+
+    def _accept(self, message: Any) -> None:
+        super()._accept(message)
+        self.access, self.refusal = AccessMode(message.hello.access), message.hello.access_refusal
+        if not self.cluster_id:
+            raise Unavailable(f"{self.peer} does not know its cluster yet")
+
+
+class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream_pb2.WatchResponse]):
+    """Sends subscriptions and barriers, and receives their events.
+
+    For a catalog in this process, ``reach`` answers a barrier by a direct call. ``get_barrier`` is None for other catalogs.
+
+    ``relation`` is what the server says about the place in the opening. No event so far shows an entry after ``place``. ``hindrance`` is
+    why the server reaches no barrier, by its last contact; None before the first.
+    """
+
+    def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
+        super().__init__(method, opening)
+        self._get_barrier = get_barrier
+        self.watch_id = watch_id
+        self._barriers = {
+            each: catalog_stream_pb2.GetBarrierRequest(watch_id=watch_id, consistency=common_pb2.Consistency.ValueType(each.value))
+            for each in Consistency
+        }
+        self._received = 0
+        self.relation = Relation.SAME
+        self.place = Place()
+        self.hindrance: str | None = None
+
+    def _accept(self, message: Any) -> None:
+        super()._accept(message)
+        self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
+
+    @property
+    def is_near(self) -> bool:
+        """Whether the catalog is in this process."""
+        return self._get_barrier is not None
+
+    def reach(self, consistency: Consistency) -> int:
+        """The index with which the catalog would answer a barrier. Returns 0 if the catalog must ask other servers first, or if the caller
+        has not yet received everything that the catalog sent: the caller must then send a barrier."""
+        if self._get_barrier is None:
+            return 0
+        found = self._get_barrier.at_once(self._barriers[consistency])
+        return int(found.index) if found is not None and found.sent == self._received else 0
+
+    async def send(self, request: WatchRequest) -> None:
+        """Sends a request. Waits while the server is slow."""
+        await self.write(_watch_request(request))
+
+    async def receive(self) -> WatchEvent:
+        """The next event. Skips messages that this version does not know."""
+        while True:
+            message = await self._read_whole()
+            event = await _watch_event(message)
+            if message.HasField("place"):
+                self.place = Place(message.place.index, message.place.stamp)
+            elif not self.place.stamp:  # an older server
+                self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
+            if isinstance(event, Contact):
+                self.hindrance = message.contact.hindrance
+            self._received += 1  # only after decoding: before that, no view can have the content
+            if event is not None:
+                return event
+
+    async def _read_whole(self) -> catalog_stream_pb2.WatchResponse:
+        """The next message. Joins the fragments of a large message."""
+        message = await self.read()
+        if not message.HasField("fragment"):
+            return message
+        pieces = [message.fragment.data]
+        while message.fragment.more:
+            message = await self.read()
+            if not message.HasField("fragment"):
+                raise Unavailable(f"{self.peer} sent an incomplete message")
+            pieces.append(message.fragment.data)
+        try:
+            return catalog_stream_pb2.WatchResponse.FromString(b"".join(pieces))
+        except DecodeError:
+            raise Unavailable(f"{self.peer} sent fragments that cannot be decoded") from None
+
+
+class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream_pb2.WriteResponse]):
+    """Sends batches of writes, and receives results."""
+
+    async def send(self, writes: Iterable[NumberedWrite]) -> None:
+        """Sends one batch. The caller must keep it below the message limit. Waits while the server is slow."""
+        request = catalog_stream_pb2.WriteRequest()
+        for numbered in writes:
+            message = request.batch.writes.add(sequence=numbered.sequence, token=numbered.token, client=numbered.client)
+            message.header.request_id = numbered.write.request_id
+            message.header.timeout_ms = milliseconds(numbered.timeout_s)
+            message.command.MergeFromString(numbered.write.data)
+        await self.write(request)
+
+    async def receive(self) -> list[WriteResult]:
+        """The next results, in any order."""
+        message = await self.read()
+        return [
+            WriteResult(
+                result.sequence,
+                result.index,
+                error_from_detail(result.error) if result.HasField("error") else None,
+                result.watch_told,
+            )
+            for result in message.results.results
+        ]
+
+
+def _watch_request(request: WatchRequest) -> catalog_stream_pb2.WatchRequest:
+    match request:
+        case Subscribe():
+            return catalog_stream_pb2.WatchRequest(
+                subscribe=catalog_stream_pb2.Subscribe(
+                    subscription=request.subscription,
+                    topic=topic_to_proto(request.topic),
+                    resume_index=request.resume_index,
+                    resume_cluster_id=request.resume_cluster_id,
+                    token=request.token,
+                    visible_set=request.visible_set,
+                )
+            )
+        case Unsubscribe():
+            return catalog_stream_pb2.WatchRequest(unsubscribe=catalog_stream_pb2.Unsubscribe(subscription=request.subscription))
+        case BarrierRequest():
+            barrier = catalog_stream_pb2.Barrier(
+                barrier=request.number,
+                consistency=common_pb2.Consistency.ValueType(request.consistency.value),
+                timeout_ms=milliseconds(request.timeout_s),
+            )
+            return catalog_stream_pb2.WatchRequest(barrier=barrier)
+
+
+async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent | None:
+    match message.WhichOneof("content"):
+        case "delta":
+            delta = message.delta
+            return Delta(delta.subscription, delta.index, await _entries(delta.entries), delta.hides)
+        case "snapshot":
+            part = message.snapshot
+            return SnapshotPart(part.subscription, part.index, await _entries(part.entries), part.more, part.visible_set, part.hides)
+        case "resumed":
+            return Resumed(message.resumed.subscription, message.resumed.index)
+        case "ended":
+            return Ended(message.ended.subscription, error_from_detail(message.ended.error))
+        case "barrier_reached":
+            return _barrier_answer(message.barrier_reached)
+        case "contact":
+            return _contact(message.contact)
+        case _:
+            return None
+
+
+async def _entries(messages: Sequence[catalog_stream_pb2.TopicEntry]) -> tuple[Entry, ...]:
+    if len(messages) <= CHECK_EVERY:
+        return tuple(map(entry_from_proto, messages))
+    return tuple([entry_from_proto(message) async for message in in_slices(messages)])
+
+
+def _barrier_answer(message: catalog_stream_pb2.BarrierReached) -> BarrierAnswer:
+    return BarrierAnswer(message.barrier, message.index, error_from_detail(message.error) if message.HasField("error") else None)
+
+
+def _contact(message: catalog_stream_pb2.Contact) -> Contact:
+    return Contact(
+        known_leader=message.known_leader,
+        last_contact_ms=message.last_contact_ms,
+        applied_index=message.applied_index,
+        leader=message.leader,
+        leader_address=message.leader_address,
+        caught_up=message.caught_up,
+    )

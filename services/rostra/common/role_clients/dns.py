@@ -1,0 +1,58 @@
+"""Client of ``DnsService``: queries in DNS wire format, and why answers leave out an instance."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from grpc import aio
+
+from rostra.common.role_clients.calls import request_header
+from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.v1 import dns_pb2, dns_pb2_grpc
+
+DEFAULT_TIMEOUT_S = 5.0
+
+
+class DnsAnswer(NamedTuple):
+    """A DNS message, and the number of seconds for which it may be cached."""
+
+    message: bytes
+    ttl_s: int
+
+
+class DnsClient:
+    """Sends DNS queries over gRPC. ``channel`` is a gRPC channel or an in-process channel."""
+
+    def __init__(self, channel: aio.Channel) -> None:
+        self._stub = dns_pb2_grpc.DnsServiceStub(channel)
+
+    async def query(self, message: bytes, *, over_udp: bool = False, timeout_s: float = DEFAULT_TIMEOUT_S) -> bytes:
+        """The answer to a DNS message, both in wire format. ``over_udp``: the answer is truncated to the size for UDP. Raises
+        ``BadRequest`` if the bytes are not a DNS query."""
+        transport = dns_pb2.DNS_TRANSPORT_UDP if over_udp else dns_pb2.DNS_TRANSPORT_TCP
+        return (await self._query(dns_pb2.QueryRequest(message=message, transport=transport), timeout_s)).message
+
+    async def query_for(self, message: bytes, client: str, *, timeout_s: float = DEFAULT_TIMEOUT_S) -> DnsAnswer:
+        """The answer to a DNS message from ``client``, an address. It is not truncated."""
+        request = dns_pb2.QueryRequest(message=message, transport=dns_pb2.DNS_TRANSPORT_TCP, client=client)
+        response = await self._query(request, timeout_s)
+        return DnsAnswer(response.message, response.ttl_s)
+
+    async def explain(
+        self, service: str, instances: Iterable[tuple[str, str]] = (), *, datacenter: str = "", timeout_s: float = DEFAULT_TIMEOUT_S
+    ) -> dns_pb2.ExplainResponse:
+        """Whether DNS answers contain the instances with these node names and service IDs, and if not, why; without any, all instances of
+        the service. What the token of the present task may not read is missing."""
+        names = [dns_pb2.InstanceName(node=node, id=service_id) for node, service_id in instances]
+        request = dns_pb2.ExplainRequest(header=request_header(datacenter, timeout_s), service=service, instances=names)
+        try:
+            return readable(await self._stub.Explain(request, timeout=timeout_s))
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None
+
+    async def _query(self, request: dns_pb2.QueryRequest, timeout_s: float) -> dns_pb2.QueryResponse:
+        try:
+            return readable(await self._stub.Query(request, timeout=timeout_s))
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None

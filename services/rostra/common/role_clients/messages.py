@@ -1,0 +1,102 @@
+"""The messages on a hub's streams as plain values, for the cores (``proto/rostra/v1/catalog_stream.proto``).
+
+``rostra.common.role_clients.catalog_stream`` converts them from and to protobuf.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.topics import Entry, Topic
+from rostra.errors import RostraError
+
+
+@dataclass(frozen=True, slots=True)
+class Subscribe:
+    """Starts watching ``topic`` with the rights of a token; empty: the anonymous token. The server resumes after ``resume_index`` of that
+    cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot."""
+
+    subscription: int
+    topic: Topic
+    resume_index: int = 0
+    resume_cluster_id: str = ""
+    token: str = field(default="", repr=False)
+    visible_set: str = ""
+
+
+class Unsubscribe(Struct, frozen=True):
+    """Stops watching a topic. Messages that are already on their way can still arrive."""
+
+    subscription: int
+
+
+class BarrierRequest(Struct, frozen=True):
+    """Asks the server to answer as soon as it has sent everything up to now. Numbers increase on a stream."""
+
+    number: int
+    consistency: Consistency
+    timeout_s: float
+
+
+WatchRequest: TypeAlias = Subscribe | Unsubscribe | BarrierRequest
+
+
+class SnapshotPart(Struct, frozen=True):
+    """The state of a topic, or a part of it if ``more`` parts follow. ``visible_set`` names what the token may see; empty: everything.
+    ``hides``: there are entries that it may not see."""
+
+    subscription: int
+    index: int
+    entries: tuple[Entry, ...]
+    more: bool = False
+    visible_set: str = ""
+    hides: bool = False
+
+
+class Delta(Struct, frozen=True):
+    """The changes of one log entry to a topic. ``hides``: there are entries that the token may not see."""
+
+    subscription: int
+    index: int
+    entries: tuple[Entry, ...]
+    hides: bool = False
+
+
+class Resumed(Struct, frozen=True):
+    """The server resumes the topic after the watcher's index. ``index`` is that of the topic's last change."""
+
+    subscription: int
+    index: int
+
+
+class Ended(Struct, frozen=True):
+    """The server ended a subscription."""
+
+    subscription: int
+    error: RostraError
+
+
+class BarrierAnswer(Struct, frozen=True):
+    """A barrier is reached at ``index`` or later, unless there is an error. Number 0 is a progress message for a write of this process,
+    without a barrier."""
+
+    number: int
+    index: int
+    error: RostraError | None = None
+
+
+WatchEvent: TypeAlias = SnapshotPart | Delta | Resumed | Ended | BarrierAnswer | Contact
+
+
+class WriteResult(Struct, frozen=True):
+    """The result of one write: applied at ``index``, unless there is an error. ``watch_told``: the server will send a progress message on
+    the process's Watch stream when everything up to ``index`` has been sent there."""
+
+    sequence: int
+    index: int
+    error: RostraError | None = None
+    watch_told: bool = False

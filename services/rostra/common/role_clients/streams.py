@@ -1,0 +1,93 @@
+"""The common part of clients of bidirectional streams: exchange Hellos, send, receive, and convert errors."""
+
+from __future__ import annotations
+
+import asyncio
+from types import TracebackType
+from typing import Any, Final, Generic, Self, TypeVar
+
+from grpc import aio
+
+from rostra.common.rpc.hello import check_hello, describe
+from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.errors import Unavailable
+from rostra.v1 import common_pb2
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
+HELLO_TIMEOUT_S: Final = 1.0
+"""The maximum wait for the server's Hello. A server without an answer counts as failed."""
+
+
+class BidiStream(Generic[Request, Response]):
+    """An async context manager that opens the stream at the start and cancels it at the end. One task may send and another may receive.
+
+    ``cluster_id`` and ``peer`` come from the server's Hello. After an error the stream cannot be used any more.
+    """
+
+    def __init__(self, method: Any, *opening: Request) -> None:
+        """``opening`` is the Hello, followed by any other messages to send before the server's Hello arrives."""
+        self._method = method
+        self._opening = opening
+        self._call: Any = None
+        self.cluster_id = ""
+        self.peer = ""
+
+    async def __aenter__(self) -> Self:
+        try:
+            self._call = self._method()
+        except aio.UsageError:
+            raise Unavailable("the channel to the server was closed") from None
+        try:
+            async with asyncio.timeout(HELLO_TIMEOUT_S):
+                for message in self._opening:
+                    await self.write(message)
+                self._accept(await self.read())
+        except TimeoutError:
+            self._call.cancel()
+            raise Unavailable(f"no Hello within {HELLO_TIMEOUT_S:g} s") from None
+        except BaseException:
+            self._call.cancel()
+            raise
+        return self
+
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        self._call.cancel()
+
+    async def write(self, message: Request) -> None:
+        """Sends a message. Waits while the server is slow."""
+        try:
+            await self._call.write(message)
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None
+        except (asyncio.InvalidStateError, aio.UsageError):
+            raise Unavailable("the server ended the stream") from None
+
+    async def read(self) -> Response:
+        """The next message. Raises ``Unavailable`` if the server ends the stream."""
+        try:
+            message = await self._call.read()
+        except aio.AioRpcError as error:
+            raise error_from_rpc(error) from None
+        except asyncio.CancelledError:
+            task = asyncio.current_task()
+            if task is None or task.cancelling():
+                raise
+            raise Unavailable("the stream was cancelled") from None  # by a write in another task that was cancelled
+        if message is aio.EOF:
+            raise Unavailable("the server ended the stream")
+        answer: Response = readable(message)
+        return answer
+
+    def _accept(self, message: Any) -> None:
+        if not message.HasField("hello"):
+            raise Unavailable("the first message of the server was not Hello")
+        hello: common_pb2.Hello = message.hello
+        check_hello(hello)
+        self.cluster_id, self.peer = hello.cluster_id, describe(hello)
+
+
+def milliseconds(seconds: float) -> int:
+    """Converts seconds to milliseconds, at least 1: zero has a special meaning in the messages."""
+    return max(1, round(seconds * 1000))

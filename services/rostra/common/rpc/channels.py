@@ -1,0 +1,137 @@
+"""Channels to roles in other processes."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final, Protocol
+
+import grpc
+from grpc import aio
+
+from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
+from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from rostra.common.rpc.targets import to_grpc
+from rostra.errors import BadRequest
+
+OPTIONS: Final = (
+    ("grpc.max_receive_message_length", MAX_ANSWER_BYTES),
+    ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
+    # The pauses between attempts. A role that was killed and started again must be reachable again within 2 s.
+    ("grpc.initial_reconnect_backoff_ms", 50),
+    ("grpc.max_reconnect_backoff_ms", 500),
+    # The time limit of one attempt, in spite of its name. TCP, TLS and HTTP/2 take four round trips, each of which may take a second. The
+    # limit is not longer because an attempt whose packets are lost must end: the kernel repeats it after 1 and 3 s, then only after 7 s.
+    ("grpc.min_reconnect_backoff_ms", 5000),
+    # A connection whose packets are lost is closed after 10 s, and opened again when the network is back. TCP alone doubles its waiting
+    # time: measured, it recovered 48 s after a network failure of one minute. gRPC sets TCP_USER_TIMEOUT to the second option; the third
+    # one limits a ping. Doors accept one ping every 5 s.
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 10_000),
+    ("grpc.http2.ping_timeout_ms", 10_000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.enable_http_proxy", 0),
+    # Each channel has its own connection, so that a failed one does not delay another channel.
+    ("grpc.use_local_subchannel_pool", 1),
+)
+
+
+class Connector(Protocol):
+    """Creates all channels of a process to other processes. So it is the only place that decides how they are secured."""
+
+    def connect(self, target: str) -> aio.Channel:
+        """A channel to ``HOST:PORT`` or ``unix:PATH``. It connects on first use, and again after a failure."""
+        ...
+
+
+class PlainConnector:
+    """Connects without TLS, for tests and within one machine."""
+
+    def connect(self, target: str) -> aio.Channel:
+        return connect(target)
+
+
+def connect(target: str, credentials: grpc.ChannelCredentials | None = None, name: str = "") -> aio.Channel:
+    """As ``Connector.connect``: in plaintext, or with TLS if there are ``credentials``. ``name``: the name that the server's certificate
+    must have."""
+    if not target.startswith("unix:") and ":" not in target:
+        raise BadRequest(f"{target!r} is neither HOST:PORT nor unix:PATH", field="address")
+    if credentials is None:
+        return TokenChannel(aio.insecure_channel(to_grpc(target), options=OPTIONS))
+    options = (*OPTIONS, ("grpc.ssl_target_name_override", name)) if name else OPTIONS
+    return TokenChannel(aio.secure_channel(target, credentials, options=options))
+
+
+def connect_outside(
+    target: str, credentials: grpc.ChannelCredentials | None = None, *, max_answer_bytes: int = MAX_ANSWER_BYTES
+) -> aio.Channel:
+    """A channel to a server that is not rostra's. Its calls carry no token: it must not learn them."""
+    limits = {"grpc.max_receive_message_length": max_answer_bytes, "grpc.max_send_message_length": -1}
+    options = [*(dict(OPTIONS) | limits).items()]  # gRPC takes the first value of an option that is there twice
+    if credentials is None:
+        return aio.insecure_channel(target, options=options)
+    return aio.secure_channel(target, credentials, options=options)
+
+
+class TokenChannel(aio.Channel):
+    """A channel whose calls carry the token that their task acts for (``rostra.common.rpc.caller``)."""
+
+    def __init__(self, channel: aio.Channel) -> None:
+        self._channel = channel
+
+    def unary_unary(self, *method: Any, **options: Any) -> Any:
+        return self._with_metadata(self._channel.unary_unary(*method, **options))
+
+    def unary_stream(self, *method: Any, **options: Any) -> Any:
+        return self._with_metadata(self._channel.unary_stream(*method, **options))
+
+    def stream_unary(self, *method: Any, **options: Any) -> Any:
+        return self._with_metadata(self._channel.stream_unary(*method, **options))
+
+    def stream_stream(self, *method: Any, **options: Any) -> Any:
+        return self._with_metadata(self._channel.stream_stream(*method, **options))
+
+    async def close(self, grace: float | None = None) -> None:
+        await self._channel.close(grace)
+
+    async def __aenter__(self) -> TokenChannel:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
+        return self._channel.get_state(try_to_connect)
+
+    async def wait_for_state_change(self, last_observed_state: grpc.ChannelConnectivity) -> None:
+        await self._channel.wait_for_state_change(last_observed_state)
+
+    async def channel_ready(self) -> None:
+        await self._channel.channel_ready()
+
+    def _with_metadata(self, method: Any) -> Any:
+        return _with_token(method)
+
+
+class MetadataChannel(TokenChannel):
+    """Adds one item of metadata to the calls of a connector's channel, which adds the token itself."""
+
+    def __init__(self, channel: aio.Channel, key: str, value: str) -> None:
+        super().__init__(channel)
+        self._item = (key, value)
+
+    def _with_metadata(self, method: Any) -> Any:
+        def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
+            return method(*request, metadata=(*(metadata or ()), self._item), **options)
+
+        return call
+
+
+def _with_token(method: Any) -> Any:
+    def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
+        if secret := TOKEN.get():
+            metadata = (*(metadata or ()), (TOKEN_KEY, secret))
+        if client := CLIENT.get():
+            metadata = (*(metadata or ()), (CLIENT_KEY, client))
+        return method(*request, metadata=metadata, **options)
+
+    return call

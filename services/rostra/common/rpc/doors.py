@@ -1,0 +1,199 @@
+"""Doors: the listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/doors.md).
+
+Every door also serves ``grpc.health.v1`` and reflection. A health check without a service name tells whether the process is alive. With the
+full name of a service, it asks the role of that service whether it is ready.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import os
+import socket
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Final
+
+import grpc
+from google.protobuf import descriptor_pool
+from grpc import aio
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+from grpc_reflection.v1alpha import reflection
+
+from rostra.common.listening import Ownership, refusal, remove_stale_socket
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from rostra.common.rpc.targets import only_its_family, to_grpc
+from rostra.common.rpc.who_may_call import Listener, offered
+from rostra.errors import AddressTaken, NotFound, RostraError
+
+log = logging.getLogger("rostra.rpc")
+
+HEALTH_POLL_S: Final = 0.25
+STOP_GRACE_S: Final = 0.2
+OF_OWNER: Final = Ownership(mode=0o600)
+
+_OPTIONS: Final = (
+    # A second process on the same port must be an error; it must not silently take a part of the connections.
+    ("grpc.so_reuseport", 0),
+    ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
+    ("grpc.max_send_message_length", MAX_ANSWER_BYTES),
+    ("grpc.max_concurrent_streams", 1000),
+    # Clients ping every 10 s (channels.py), also on a stream on which they send no messages. By default gRPC closes such connections after
+    # 40 s.
+    ("grpc.http2.min_ping_interval_without_data_ms", 5000),
+    # The streams of a client that has vanished without a word end after 90 s. By default they end after two hours, and gRPC sends only two
+    # pings without data.
+    ("grpc.keepalive_time_ms", 30_000),
+    ("grpc.http2.max_pings_without_data", 0),
+)
+
+Readiness = Mapping[str, Callable[[], bool | Awaitable[bool]]]
+"""Full service name to a function that tells whether the role is ready. It is asynchronous if the role is in another process."""
+
+
+class Door:
+    """One gRPC server. ``name`` is for operators, for example "gRPC port" or "role door of gossip"."""
+
+    def __init__(
+        self,
+        name: str,
+        addresses: Sequence[str],
+        handlers: Handlers,
+        readiness: Readiness,
+        credentials: grpc.ServerCredentials | None = None,
+        *,
+        ownership: Ownership = OF_OWNER,
+        is_optional: bool = False,
+        max_connections: int = 0,
+    ) -> None:
+        """With ``credentials``, TCP addresses use TLS. Unix sockets (``unix:PATH``) are protected by their ``ownership``. With
+        ``is_optional``, a TCP address that another process uses only causes a warning. Connections beyond ``max_connections``, if that
+        is not 0, are closed at once."""
+        self.name = name
+        self._ownership = ownership
+        self._is_optional = is_optional
+        self._open: list[str] = []
+        self._credentials = credentials
+        self.addresses = tuple(addresses)
+        self._handlers = handlers
+        self._readiness = readiness
+        self._max_connections = max_connections
+        self._server: aio.Server | None = None
+
+    async def start(self) -> None:
+        """Opens the listeners. Raises a ``RostraError`` that names the door and the address if an address is in use."""
+        options: list[tuple[str, int]] = [*_OPTIONS]
+        if self._max_connections and self.addresses:  # gRPC counts for each address
+            options.append(("grpc.max_allowed_incoming_connections", max(1, self._max_connections // len(self.addresses))))
+        self._server = aio.server(options=options, maximum_concurrent_rpcs=10_000)
+        handlers = Handlers()
+        handlers.merge(self._handlers)
+        health = Handlers()
+        health.add(health_pb2_grpc.add_HealthServicer_to_server, _Health(self._readiness))
+        handlers.merge(health.only(offered(Listener.GRPC_PORT)))  # the same in each column
+        self._server.add_generic_rpc_handlers((_Table(handlers.methods),))
+        described = [service for service in handlers.services if _has_descriptor(service)]
+        reflection.enable_server_reflection((*described, reflection.SERVICE_NAME), self._server)
+        for address in self.addresses:
+            try:
+                self._listen(self._server, address)
+            except AddressTaken as error:
+                if not self._is_optional or address.startswith("unix:"):
+                    raise
+                log.warning("%s; it stays closed, since no setting asks for it", error)
+            else:
+                self._open.append(address)
+        await self._server.start()
+        for address in self._open:
+            log.info("%s listening", self.name, extra={"address": address})
+            if address.startswith("unix:"):
+                self._ownership.apply(address.removeprefix("unix:"))
+
+    async def stop(self) -> None:
+        """Accepts no new calls, waits for current calls for at most ``STOP_GRACE_S``, and closes."""
+        if self._server is not None:
+            await self._server.stop(STOP_GRACE_S)
+        for address in self._open:
+            if address.startswith("unix:"):
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(address.removeprefix("unix:"))
+
+    def _listen(self, server: aio.Server, address: str) -> None:
+        if address.startswith("unix:"):
+            remove_stale_socket(self.name, address.removeprefix("unix:"))
+        else:
+            _refuse_taken_port(self.name, address)
+        try:
+            with only_its_family(address):
+                if self._credentials is None or address.startswith("unix:"):
+                    bound = server.add_insecure_port(to_grpc(address))
+                else:
+                    bound = server.add_secure_port(address, self._credentials)
+        except RuntimeError:
+            bound = 0
+        if bound == 0:
+            if not address.startswith("unix:"):
+                _refuse_taken_port(self.name, address)  # another process may have taken it since
+            raise RostraError(f"{self.name}: cannot listen on {address}")
+
+
+def _has_descriptor(service: str) -> bool:
+    """Whether reflection can describe the service. It cannot describe Envoy's, of which only the bytes are served."""
+    try:
+        descriptor_pool.Default().FindServiceByName(service)
+    except KeyError:
+        return False
+    return True
+
+
+def _refuse_taken_port(door: str, address: str) -> None:
+    """Raises an error with the reason if the port cannot be bound. gRPC only reports that binding failed."""
+    host, _, port = address.rpartition(":")
+    host = host.strip("[]")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    with socket.socket(family, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((host, int(port)))
+        except OSError as error:
+            raise refusal(door, address, error) from None
+
+
+class _Table(grpc.GenericRpcHandler):
+    def __init__(self, methods: Mapping[str, grpc.RpcMethodHandler[Any, Any]]) -> None:
+        self._methods = methods
+
+    def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
+        return self._methods.get(handler_call_details.method)
+
+
+class _Health(health_pb2_grpc.HealthServicer):
+    """grpc.health.v1 (https://github.com/grpc/grpc/blob/master/doc/health-checking.md)."""
+
+    def __init__(self, readiness: Readiness) -> None:
+        self._readiness = readiness
+
+    async def Check(self, request: health_pb2.HealthCheckRequest, context: Any) -> health_pb2.HealthCheckResponse:  # noqa: N802
+        if request.service and request.service not in self._readiness:
+            raise NotFound(f"service {request.service} is not served here")
+        return health_pb2.HealthCheckResponse(status=await self._status(request.service))
+
+    async def Watch(self, request: health_pb2.HealthCheckRequest, context: Any) -> Any:  # noqa: N802
+        last = None
+        while True:
+            status = await self._status(request.service)
+            if status != last:
+                last = status
+                yield health_pb2.HealthCheckResponse(status=status)
+            await asyncio.sleep(HEALTH_POLL_S)
+
+    async def _status(self, service: str) -> health_pb2.HealthCheckResponse.ServingStatus.ValueType:
+        if not service:
+            return health_pb2.HealthCheckResponse.SERVING
+        ready = self._readiness.get(service)
+        if ready is None:
+            return health_pb2.HealthCheckResponse.SERVICE_UNKNOWN
+        answer = ready()
+        is_ready = answer if isinstance(answer, bool) else await answer
+        return health_pb2.HealthCheckResponse.SERVING if is_ready else health_pb2.HealthCheckResponse.NOT_SERVING

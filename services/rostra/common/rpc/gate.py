@@ -1,0 +1,158 @@
+"""Enforces ``who_may_call`` in front of the methods of a door, also forwarded ones. A refused request never reaches its method."""
+
+from __future__ import annotations
+
+import contextlib
+import enum
+import logging
+import math
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any, Final, NamedTuple, Protocol
+from urllib.parse import unquote
+
+import grpc
+from prometheus_client import Counter
+
+from rostra.common.rpc.caller import take_token
+from rostra.common.rpc.handlers import Handlers, abort
+from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, offered
+from rostra.errors import PermissionDenied, RostraError
+
+log = logging.getLogger("rostra.rpc")
+
+RECHECK_S: Final = 1.0
+"""A stream that is admitted only for now is judged again before a message, if this much time has passed."""
+QUIET_S: Final = 60.0
+MAX_NAMED: Final = 16
+"""Within ``QUIET_S``, a door logs the first refusal of each host, for this many hosts."""
+
+_REFUSED = Counter(
+    "rostra_door_refused",
+    "Calls that a door refused because the caller is no server, or no role of the node",
+    ["door", "service", "method"],
+)
+
+
+class Standing(enum.Enum):
+    """Whether a caller is the kind of process that a row names."""
+
+    NO = enum.auto()
+    FOR_NOW = enum.auto()
+    """It has proved nothing, but no proof can be demanded at present."""
+    YES = enum.auto()
+
+
+class TokenRights(Protocol):
+    """Judges the token that the present task acts for."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether access control is on."""
+        ...
+
+    async def require(self, right: Right) -> None:
+        """Raises ``PermissionDenied`` if the token lacks the right, and ``Unavailable`` if that is not known."""
+        ...
+
+
+class Judges(NamedTuple):
+    """What a door needs for the rows of the kind ``Only``."""
+
+    standing: Callable[[Peer, Any], Awaitable[Standing]]
+    """Gets the context of the call."""
+    tokens: TokenRights
+    for_tokens: Handlers | None = None
+    """Methods that judge the token themselves. With access control, they answer the calls that only a token permits."""
+
+
+def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None) -> Handlers:
+    """The methods that the listener offers, each for the callers that its row names. Without ``judges``, a method that the door would have
+    to judge is not offered."""
+    rows, shown = offered(listener), Handlers()
+    gate = _Gate(listener, judges) if judges is not None else None
+    for path in handlers.methods.keys() & rows.keys():
+        who = rows[path]
+        if not isinstance(who, Only):
+            shown.methods[path] = handlers.methods[path]
+        elif gate is not None:
+            shown.methods[path] = gate.before(path, who, handlers.methods[path])
+    return shown
+
+
+class _Gate:
+    def __init__(self, listener: Listener, judges: Judges) -> None:
+        self._listener = listener
+        self._judges = judges
+        self._named: set[str] = set()
+        self._named_since = -math.inf
+
+    def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
+        """The same method behind the check of its caller."""
+        judges, (_, service, method) = self._judges, path.split("/")
+        for_token: Any = judges.for_tokens.methods.get(path) if judges.for_tokens is not None else None
+        assert who.or_token is None or handler.unary_unary, "a stream would outlive the rights of its token"
+
+        async def unary(request: Any, context: Any) -> Any:
+            if await judges.standing(who.peer, context) is not Standing.NO:
+                return await handler.unary_unary(request, context)
+            if for_token is not None and judges.tokens.is_on:
+                return await for_token.unary_unary(request, context)
+            try:
+                await self._require_token(path, who, context)
+            except RostraError as error:
+                await abort(service, method, error, context)
+            return await handler.unary_unary(request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
+            standing = await judges.standing(who.peer, context)
+            if standing is Standing.NO:
+                await abort(service, method, self._refusal(path, who, context), context)
+            if standing is Standing.FOR_NOW and handler.stream_stream:
+                request = self._while_admitted(request, path, who, context)
+            async with contextlib.aclosing((handler.unary_stream or handler.stream_stream)(request, context)) as messages:
+                async for message in messages:
+                    yield message
+
+        serde = (handler.request_deserializer, handler.response_serializer)
+        if handler.unary_unary:
+            return grpc.unary_unary_rpc_method_handler(unary, *serde)
+        if handler.unary_stream:
+            return grpc.unary_stream_rpc_method_handler(stream, *serde)
+        return grpc.stream_stream_rpc_method_handler(stream, *serde)
+
+    async def _require_token(self, path: str, who: Only, context: Any) -> None:
+        if who.or_token is None:
+            raise self._refusal(path, who, context)
+        take_token(context)
+        try:
+            await self._judges.tokens.require(who.or_token)
+        except PermissionDenied:
+            self._report(path, who, context)
+            raise
+
+    async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
+        """The requests of a stream. Otherwise a stranger could open a stream during an upgrade, and use it long afterwards."""
+        standing, judged_at = Standing.FOR_NOW, time.monotonic()
+        async for request in requests:
+            if standing is Standing.FOR_NOW and time.monotonic() - judged_at >= RECHECK_S:
+                standing, judged_at = await self._judges.standing(who.peer, context), time.monotonic()
+            if standing is Standing.NO:
+                raise self._refusal(path, who, context)
+            yield request
+
+    def _refusal(self, path: str, who: Only, context: Any) -> PermissionDenied:
+        self._report(path, who, context)
+        return PermissionDenied(f"Permission denied: {path.removeprefix('/rostra.v1.')} is only for {who.peer.value}")
+
+    def _report(self, path: str, who: Only, context: Any) -> None:
+        _, service, method = path.split("/")
+        _REFUSED.labels(self._listener.value, service, method).inc()
+        now = time.monotonic()
+        if now - self._named_since > QUIET_S:
+            self._named, self._named_since = set(), now
+        host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
+        if host not in self._named and len(self._named) < MAX_NAMED:
+            self._named.add(host)
+            fields = {"door": self._listener.value, "peer": host, "method": path.removeprefix("/rostra.v1."), "only_for": who.peer.value}
+            log.warning("refused a call: the caller has not proved who it is", extra=fields)

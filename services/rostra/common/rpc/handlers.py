@@ -1,0 +1,186 @@
+"""The methods of a role, wrapped with error conversion and metrics. Doors and the in-process channel serve the same table."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import logging
+import time
+from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from typing import Any, Final, NamedTuple
+
+import grpc
+from google.protobuf.message import DecodeError
+from grpc import aio
+from prometheus_client import Counter, Gauge, Histogram
+
+from rostra.common.rpc.caller import take_token
+from rostra.common.rpc.request_lists import count_lists, has_counted_lists
+from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, grpc_status
+from rostra.common.rpc.time_slices import begin_request
+from rostra.errors import BadRequest, PermissionDenied, RostraError
+
+log = logging.getLogger("rostra.rpc")
+
+SHORT_BYTES: Final = 1024
+"""A longer request with lists may take long to convert, so it waits for its turn (``time_slices``)."""
+
+_LATENCY = Histogram(
+    "rostra_rpc_seconds",
+    "Time to answer a unary call",
+    ["service", "method"],
+    buckets=(0.0001, 0.0003, 0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10),
+)
+_FAILURES = Counter("rostra_rpc_failures", "Calls that ended with an error", ["service", "method", "code"])
+_REFUSED = Counter("rostra_access_refused", "Calls that were refused because the token is unknown or lacks a right", ["service", "method"])
+_OPEN_STREAMS = Gauge("rostra_rpc_open_streams", "Streams being served", ["service", "method"])
+
+
+class Handlers:
+    """A table of method path to handler. Generated ``add_…Servicer_to_server`` functions accept it in place of a server, and add the
+    methods of the servicer."""
+
+    def __init__(self, methods: Mapping[str, grpc.RpcMethodHandler[Any, Any]] | None = None) -> None:
+        self.methods: dict[str, grpc.RpcMethodHandler[Any, Any]] = dict(methods or {})
+
+    def add(self, add_to_server: Callable[[Any, Any], None], servicer: object) -> None:
+        """Adds the methods of a servicer. ``add_to_server`` is its generated function."""
+        add_to_server(servicer, self)
+
+    def add_generic_rpc_handlers(self, handlers: object) -> None:
+        """Called by generated code. Does nothing, since ``add_registered_method_handlers`` gets the same methods."""
+
+    def add_registered_method_handlers(self, service: str, handlers: Mapping[str, grpc.RpcMethodHandler[Any, Any]]) -> None:
+        """Called by generated code. Wraps and adds the methods."""
+        for method, handler in handlers.items():
+            self.methods[f"/{service}/{method}"] = _wrap(service, method, handler)
+
+    @property
+    def services(self) -> tuple[str, ...]:
+        """The full names of the services, sorted."""
+        return tuple(sorted({path.split("/")[1] for path in self.methods}))
+
+    def only(self, paths: Collection[str]) -> Handlers:
+        """A table with only these methods."""
+        return Handlers({path: handler for path, handler in self.methods.items() if path in paths})
+
+    def merge(self, other: Handlers) -> None:
+        """Adds the methods of another table."""
+        self.methods.update(other.methods)
+
+
+def _wrap(service: str, method: str, handler: grpc.RpcMethodHandler[Any, Any]) -> grpc.RpcMethodHandler[Any, Any]:
+    read: Any = handler.request_deserializer
+    is_counted = read is not None and has_counted_lists(f"{service}.{method}", read(b""))
+    if is_counted:
+        read = _counting(read)
+    serde = {"request_deserializer": read, "response_serializer": handler.response_serializer}
+    single = {**serde, "request_deserializer": _deferring(read, is_counted=is_counted)}
+    if handler.unary_unary:
+        return grpc.unary_unary_rpc_method_handler(_unary(service, method, handler.unary_unary), **single)
+    if handler.unary_stream:
+        return grpc.unary_stream_rpc_method_handler(_stream(service, method, handler.unary_stream), **single)
+    return grpc.stream_stream_rpc_method_handler(_stream(service, method, handler.stream_stream), **serde)
+
+
+def _counting(deserialize: Any) -> Callable[[bytes], Any]:
+    """Raises ``BadRequest`` for a request with too many items. Requests within the process are not counted again."""
+
+    def read(data: bytes) -> Any:
+        request = deserialize(data)
+        count_lists(request)
+        return request
+
+    return read
+
+
+class _Unread(NamedTuple):
+    """A request that the method decodes itself."""
+
+    data: bytes
+    deserialize: Callable[[bytes], Any]
+
+    async def read(self) -> Any:
+        if len(self.data) > SHORT_BYTES:
+            await begin_request()
+        return self.deserialize(self.data)
+
+
+def _deferring(deserialize: Any, *, is_counted: bool) -> Callable[[bytes], Any]:
+    """Leaves two kinds of requests to the method. A long one with lists must wait for its turn. For one that cannot be decoded, gRPC itself
+    would report an unexpected server error, and would fail if the caller has disconnected."""
+
+    def read(data: bytes) -> Any:
+        if is_counted and len(data) > SHORT_BYTES:
+            return _Unread(data, deserialize)
+        try:
+            return deserialize(data)
+        except DecodeError:
+            return _Unread(data, deserialize)
+
+    return read
+
+
+def _unary(service: str, method: str, behaviour: Any) -> Any:
+    latency = _LATENCY.labels(service, method)
+
+    @functools.wraps(behaviour)
+    async def answer(request: Any, context: Any) -> Any:
+        started = time.perf_counter()
+        take_token(context)
+        try:
+            if type(request) is _Unread:
+                request = await request.read()
+            return await behaviour(request, context)
+        except aio.AbortError:
+            raise
+        except Exception as error:  # the edge of the process: every error becomes a status
+            await abort(service, method, error, context)
+        finally:
+            latency.observe(time.perf_counter() - started)
+
+    return answer
+
+
+def _stream(service: str, method: str, behaviour: Any) -> Any:
+    open_streams = _OPEN_STREAMS.labels(service, method)
+
+    async def answer(request: Any, context: Any) -> AsyncIterator[Any]:
+        open_streams.inc()
+        take_token(context)
+        try:
+            if type(request) is _Unread:
+                request = await request.read()
+            async with contextlib.aclosing(behaviour(request, context)) as messages:
+                async for message in messages:
+                    yield message
+        except aio.AbortError:
+            raise
+        except Exception as error:  # as above
+            await abort(service, method, error, context)
+        finally:
+            open_streams.dec()
+
+    return answer
+
+
+def count_refusal(service: str, method: str) -> None:
+    """Counts a call that access control refused. Only an answer that is no error must be counted by the method itself."""
+    _REFUSED.labels(service, method).inc()
+
+
+async def abort(service: str, method: str, error: Exception, context: Any) -> None:
+    """Ends a call with the status of the error, and counts it."""
+    trailing: tuple[tuple[str, bytes], ...] = ()
+    if isinstance(error, DecodeError):
+        error = BadRequest(f"the request cannot be read: {error}")
+    if isinstance(error, PermissionDenied):
+        count_refusal(service, method)
+    if isinstance(error, RostraError):
+        code, text = grpc_status(error), str(error)
+        trailing = ((DETAIL_KEY, detail_from_error(error).SerializeToString()),)
+    else:
+        code, text = grpc.StatusCode.INTERNAL, "internal error"
+        log.error("rpc failed", extra={"service": service, "method": method}, exc_info=error)
+    _FAILURES.labels(service, method, code.name).inc()
+    await context.abort(code, text, trailing)

@@ -1,0 +1,42 @@
+"""The Hello with which each side begins a stream: protocol range, cluster, node, role, access control."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.common.access.modes import AccessMode
+from rostra.common.model.identity import Identity
+from rostra.errors import Conflict
+from rostra.v1 import common_pb2
+
+PROTOCOL_MIN: Final = 1
+PROTOCOL_MAX: Final = 1
+
+
+def make_hello(
+    identity: Identity, role: str, cluster_id: str = "", datacenter: str = "", *, access: AccessMode = AccessMode.UNKNOWN
+) -> common_pb2.Hello:
+    """The first message of a stream. ``cluster_id`` is empty if the sender does not know it. ``datacenter`` is the target of the stream."""
+    node = common_pb2.NodeIdentity(name=identity.name, id=identity.id, datacenter=identity.datacenter)
+    return common_pb2.Hello(
+        protocol_min=PROTOCOL_MIN,
+        protocol_max=PROTOCOL_MAX,
+        cluster_id=cluster_id,
+        node=node,
+        role=role,
+        datacenter=datacenter,
+        access=common_pb2.AccessMode.ValueType(access.value),
+    )
+
+
+def check_hello(hello: common_pb2.Hello, cluster_id: str = "") -> None:
+    """Raises ``Conflict`` if the peer has no common protocol version, or belongs to another cluster. An empty cluster ID matches any."""
+    if hello.protocol_min > PROTOCOL_MAX or hello.protocol_max < PROTOCOL_MIN:
+        raise Conflict(f"{describe(hello)} speaks protocols {hello.protocol_min} to {hello.protocol_max}, this node speaks {PROTOCOL_MAX}")
+    if cluster_id and hello.cluster_id and hello.cluster_id != cluster_id:
+        raise Conflict(f"{describe(hello)} is of cluster {hello.cluster_id}, this node is of cluster {cluster_id}")
+
+
+def describe(hello: common_pb2.Hello) -> str:
+    """A short description of the peer, for errors and logs."""
+    return f"{hello.role or 'peer'} of node {hello.node.name or 'unknown'}"

@@ -1,0 +1,109 @@
+"""Which gRPC methods count for the rate limits, and the check in front of them. Only doors have it: a call within the process belongs to a
+request that was counted already, or to the process's own work."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from contextvars import ContextVar
+from typing import Any, Final
+
+import grpc
+
+from rostra.common.rpc.caller import client_addresses
+from rostra.common.rpc.handlers import Handlers, abort
+from rostra.common.rpc.rates import Operation, Rates
+from rostra.errors import Busy
+from rostra.v1 import catalog_stream_pb2, common_pb2
+
+_NAMES: Final[Mapping[Operation, Mapping[str, str]]] = {
+    Operation.READ: {
+        "AclService": "GetAclRecord ListAclRecords ExplainAcl",
+        "CatalogService": "ListNodes ListServices ListServiceInstances ListNodeServices ListChecks",
+        "ConsoleService": "GetOverview ListServiceHealth ListNodeHealth ListInstances ListChanges GetServiceHistory GetNodeImpact "
+        "ListLocks Find",
+        "KeyValueService": "GetKeys ListKeyValues WatchKeys",
+        "QueryService": "ListQueries ExecuteQuery ExplainQuery",
+        "SessionService": "ListSessions",
+    },
+    Operation.WRITE: {
+        "AclService": "BootstrapAcl BootstrapAclWithSecret SetAclRecord CloneAclToken DeleteAclRecord LoginAcl LogoutAcl",
+        "CatalogService": "Register Deregister UpdateCoordinate FireEvent",
+        "KeyValueService": "PutKey DeleteKeys Transact StreamTransaction",
+        "QueryService": "CreateQuery UpdateQuery DeleteQuery",
+        "SessionService": "CreateSession DestroySession Elect",
+    },
+    Operation.OPERATOR: {
+        "CatalogService": "GetAutopilot SetAutopilot GetServers RemoveServer HandOverLeadership AuthorizeOperation",
+        "SnapshotService": "SaveSnapshot RestoreSnapshot",
+    },
+}
+OPERATIONS: Final = {
+    f"/rostra.v1.{service}/{method}": operation
+    for operation, services in _NAMES.items()
+    for service, methods in services.items()
+    for method in methods.split()
+}
+"""By the path of a method. A stream counts once, when it is opened."""
+WRITE_STREAM: Final = "/rostra.v1.CatalogStreamService/Write"
+"""Its writes count one by one, in ``admit_write``."""
+_OF_ANTI_ENTROPY: Final = ("register", "deregister", "group")
+
+_DOOR: Final[ContextVar[tuple[Rates, bool] | None]] = ContextVar("rates of the door", default=None)
+
+
+def with_rates(handlers: Handlers, rates: Rates, *, for_clients: bool) -> Handlers:
+    """The same methods behind the limits. ``for_clients``: programs use this door, not other agents."""
+    rated = Handlers(handlers.methods)
+    for path in rated.methods.keys() & {*OPERATIONS, WRITE_STREAM}:
+        rated.methods[path] = _rated(path, rated.methods[path], rates, for_clients)
+    return rated
+
+
+def admit_write(write: catalog_stream_pb2.Write) -> None:
+    """Counts a write of the present Write stream. Raises ``Busy``. What an agent registers for no client is its anti-entropy. A stream
+    that an agent passes on names its client."""
+    door = _DOOR.get()
+    if door is not None and door[0].is_on:
+        rates, for_clients = door
+        if for_clients or write.client or write.command.WhichOneof("kind") not in _OF_ANTI_ENTROPY or client_addresses()[1]:
+            rates.admit(Operation.WRITE, of_own_client=for_clients)
+
+
+def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.RpcMethodHandler[Any, Any]:
+    behaviour = handler.unary_unary or handler.unary_stream or handler.stream_stream
+
+    async def admit(request: Any, context: Any) -> None:
+        operation = OPERATIONS[path]
+        try:
+            rates.admit(
+                Operation.STALE_READ if operation is Operation.READ and _is_stale(request) else operation, of_own_client=for_clients
+            )
+        except Busy as error:
+            _, service, method = path.split("/")
+            await abort(service, method, error, context)
+
+    async def unary(request: Any, context: Any) -> Any:
+        if rates.is_on:
+            await admit(request, context)
+        return await behaviour(request, context)
+
+    async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
+        if path == WRITE_STREAM:
+            _DOOR.set((rates, for_clients))
+        elif rates.is_on:
+            await admit(request, context)
+        async with contextlib.aclosing(behaviour(request, context)) as messages:
+            async for message in messages:
+                yield message
+
+    serde = (handler.request_deserializer, handler.response_serializer)
+    if handler.unary_unary:
+        return grpc.unary_unary_rpc_method_handler(unary, *serde)
+    if handler.unary_stream:
+        return grpc.unary_stream_rpc_method_handler(stream, *serde)
+    return grpc.stream_stream_rpc_method_handler(stream, *serde)
+
+
+def _is_stale(request: Any) -> bool:
+    return getattr(getattr(request, "options", request), "consistency", None) == common_pb2.CONSISTENCY_STALE

@@ -1,0 +1,80 @@
+"""Counts the lists and maps in a gRPC request, by the description of its type (``rostra.common.model.list_limits``)."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any, Final, NamedTuple
+
+from google.protobuf.message import Message
+
+from rostra.common.model.list_limits import LOWEST_LIMIT, MAX_ITEMS, MAX_LOCAL_CHECKS, Count
+
+NOT_COUNTED: Final = (
+    # Between servers. Their messages carry the log, which is never refused.
+    "rostra.v1.RaftService.",
+    "rostra.v1.ConsensusService.",
+    # Batches of many clients' requests, which must not wait or fail together. These methods count for themselves.
+    "rostra.v1.CatalogStreamService.Write",
+    "rostra.v1.KeyValueService.GetKeys",
+    "rostra.v1.SessionService.RenewSessions",
+)
+"""Prefixes of the full names of methods."""
+LOWER_LIMITS: Final = {"rostra.v1.RegisterServiceRequest.checks": MAX_LOCAL_CHECKS + 1}
+"""Over HTTP, the field ``Check`` comes on top of ``Checks``."""
+LONG_WRITE_BYTES: Final = 16 * 1024
+"""The writes behind a long one wait too, so usual registrations stay below this."""
+
+
+class _Field(NamedTuple):
+    """A list or map with its ``limit``, or a single message (limit 0). ``has_lists``: whether its messages can have lists."""
+
+    name: str
+    limit: int
+    has_lists: bool
+    is_map: bool
+
+
+def has_counted_lists(method: str, example: Message) -> bool:
+    """Whether the requests of a method are counted. ``example`` is any of them."""
+    return not method.startswith(NOT_COUNTED) and _has_lists(example.DESCRIPTOR)
+
+
+def count_lists(request: Message) -> None:
+    """Raises ``BadRequest``, which names the field, if the request has too many items."""
+    if request.ByteSize() > LOWEST_LIMIT:
+        _count(request, "", Count())
+
+
+def is_long_write(write: Any) -> bool:
+    """Whether a write of the Write stream may take so long to convert that it must wait for its turn (``time_slices``)."""
+    return not write.command.HasField("key") and write.ByteSize() > LONG_WRITE_BYTES
+
+
+def _count(message: Any, path: str, count: Count) -> None:
+    for name, limit, has_lists, is_map in _fields(message.DESCRIPTOR):
+        if not limit:
+            if message.HasField(name):
+                _count(getattr(message, name), f"{path}{name}.", count)
+        elif items := getattr(message, name):
+            count.add(path + name, len(items), limit)
+            for number, item in enumerate(items.values() if is_map else items) if has_lists else ():
+                _count(item, f"{path}{name}[{number}].", count)
+
+
+@cache
+def _fields(kind: Any) -> tuple[_Field, ...]:
+    """The fields of a type of message that are lists or can contain some."""
+    found = []
+    for field in kind.fields:
+        inner = field.message_type
+        is_map = inner is not None and inner.GetOptions().map_entry
+        has_lists = _has_lists(inner.fields_by_name["value"].message_type if is_map else inner)
+        if field.is_repeated or has_lists:
+            found.append(_Field(field.name, LOWER_LIMITS.get(field.full_name, MAX_ITEMS) if field.is_repeated else 0, has_lists, is_map))
+    return tuple(found)
+
+
+def _has_lists(kind: Any, outer: tuple[Any, ...] = ()) -> bool:
+    if kind is None or kind in outer:
+        return False
+    return any(field.is_repeated or _has_lists(field.message_type, (*outer, kind)) for field in kind.fields)

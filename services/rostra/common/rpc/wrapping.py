@@ -1,0 +1,65 @@
+"""Parts for rules that a door puts in front of its methods: a handler with other behaviour, and a stream that such a rule can end."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from typing import Any, Final
+
+import grpc
+
+from rostra.common.rpc.handlers import abort
+from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.errors import RostraError
+
+_END: Final = object()
+
+
+def behaviour_of(handler: Any) -> Any:
+    """The function that answers the calls of a method."""
+    return handler.unary_unary or handler.unary_stream or handler.stream_stream
+
+
+def with_behaviour(handler: Any, unary: Any, stream: Any, *, takes_bytes: bool = False) -> grpc.RpcMethodHandler[Any, Any]:
+    """A handler of the same kind, for which ``unary`` or ``stream`` answers. With ``takes_bytes``, they get requests that are not
+    decoded."""
+    serde = (None if takes_bytes else handler.request_deserializer, handler.response_serializer)
+    if handler.unary_unary:
+        return grpc.unary_unary_rpc_method_handler(unary, *serde)
+    if handler.unary_stream:
+        return grpc.unary_stream_rpc_method_handler(stream, *serde)
+    return grpc.stream_stream_rpc_method_handler(stream, *serde)
+
+
+async def refuse(path: str, error: Exception, context: Any) -> None:
+    """Ends a call of the method at ``path`` with the error."""
+    _, service, method = path.split("/")
+    await abort(service, method, error, context)
+
+
+async def until_refused(
+    path: str, messages: AsyncGenerator[Any, None], refusal: asyncio.Future[RostraError], context: Any
+) -> AsyncGenerator[Any, None]:
+    """Yields ``messages``. When ``refusal`` gets a result, they end as if the client had left, and the call ends with that error.
+
+    They run in a task of their own, so that they also end while the client does not read. That task does not run ahead: an error of the
+    method must not overtake its last message."""
+    handed: asyncio.Queue[Any] = asyncio.Queue(2)
+
+    async def hand_over() -> None:
+        async with aclosing(messages):
+            async for message in messages:
+                handed.put_nowait(message)
+                await handed.join()
+
+    async with StreamTasks() as tasks:
+        task = tasks.start(hand_over(), f"messages of {path}")
+        task.add_done_callback(lambda _: handed.put_nowait(_END))
+        refusal.add_done_callback(lambda _: task.cancel())
+        while (message := await handed.get()) is not _END:
+            if not refusal.done():
+                yield message
+                handed.task_done()
+    if refusal.done():
+        await refuse(path, refusal.result(), context)

@@ -1,0 +1,39 @@
+"""Events that a busy process logs for each request.
+
+A log record takes longer to make than many an answer. Where the log is only text, all lines that are passed together share one record.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Iterable, Sequence
+from functools import partial
+
+from rostra.common.telemetry.logs import FormattedLines, Tap, TextFormatter, text_line
+
+
+class FrequentEvent:
+    """An event at level debug. Its message and the names of its fields are always the same."""
+
+    def __init__(self, log: logging.Logger, message: str, *fields: str) -> None:
+        self._log = log
+        self._message = message
+        self._fields = fields
+        self.is_enabled = partial(log.isEnabledFor, logging.DEBUG)
+        """Whether the event is logged at present."""
+
+    def write(self, occurrences: Iterable[Sequence[object]]) -> None:
+        """Logs a line for each occurrence, which has the values of the fields."""
+        if not self.is_enabled():
+            return
+        fields = (tuple(zip(self._fields, values, strict=True)) for values in occurrences)
+        handlers = logging.getLogger("rostra").handlers
+        if not handlers or any(type(each.formatter) is not TextFormatter or isinstance(each, Tap) for each in handlers):
+            for each in fields:
+                self._log.debug(self._message, extra=dict(each))
+            return
+        now, name = time.time(), self._log.name
+        record = FormattedLines(logging.DEBUG, [text_line(now, logging.DEBUG, name, self._message, each) for each in fields])
+        for handler in handlers:
+            handler.handle(record)

@@ -1,0 +1,269 @@
+"""Logs. Each line has a constant event name and fields, as text or as a JSON object.
+
+Text: ``2026-01-02T03:04:05.678Z [INFO]  raft: election won: term=2 tally=1``. A logger's name loses its leading ``rostra.``.
+Taps receive formatted lines in a bounded queue, for ``rostra monitor``.
+No line has the credentials of a URL, and no traceback has the token of the request that failed.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import logging
+import logging.handlers
+import os
+import sys
+import time
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from functools import lru_cache
+from io import TextIOWrapper
+from pathlib import Path
+from typing import Any, Final
+
+import msgspec
+
+from rostra.common.process_limits import shared_opener
+from rostra.common.rpc.caller import TOKEN
+from rostra.hidden import HIDDEN, without_credentials
+
+TRACE: Final = 5
+TAP_LINES: Final = 512
+
+LEVELS: Final = {
+    "trace": TRACE,
+    "debug": logging.DEBUG,
+    "info": logging.INFO,
+    "warn": logging.WARNING,
+    "error": logging.ERROR,
+}
+_NAMES: Final = {number: f"[{name.upper()}]" for name, number in LEVELS.items()}
+_STANDARD: Final = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+
+logging.addLevelName(TRACE, "TRACE")
+
+
+@lru_cache(maxsize=1)
+def _second(unix_time_s: int) -> str:
+    return f"{datetime.fromtimestamp(unix_time_s, UTC):%Y-%m-%dT%H:%M:%S}"
+
+
+def _stamp(unix_time_s: float) -> str:
+    second = int(unix_time_s)
+    return f"{_second(second)}.{int((unix_time_s - second) * 1000):03d}Z"
+
+
+def _fields(record: logging.LogRecord) -> dict[str, Any]:
+    return {name: value for name, value in vars(record).items() if name not in _STANDARD}
+
+
+def _quoted(value: object) -> str:
+    """Formats the value of a field. ``true``, ``false`` and ``none`` are spelled as in ``rostra info``."""
+    text = str(value).lower() if value is None or isinstance(value, bool) else without_credentials(str(value))
+    return f'"{text}"' if not text or " " in text or '"' in text else text
+
+
+def text_line(unix_time_s: float, level: int, logger: str, message: str, fields: Iterable[tuple[str, object]]) -> str:
+    """A line for people."""
+    about = " ".join([f"{name}={_quoted(value)}" for name, value in fields])
+    start = f"{_stamp(unix_time_s)} {_NAMES.get(level, '[INFO]'):7} {logger.removeprefix('rostra.')}: {message}"
+    line = f"{start}: {about}" if about else start
+    if line.isprintable():
+        return line
+    # Field values may come from other programs, and must not add lines to the log.
+    return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in line)
+
+
+class FormattedLines(logging.LogRecord):
+    """Several lines that ``text_line`` has made already, for handlers with a ``TextFormatter``."""
+
+    def __init__(self, level: int, lines: Iterable[str]) -> None:
+        super().__init__("rostra", level, "", 0, "\n".join(lines), None, None)
+
+
+def _traceback(formatter: logging.Formatter, record: logging.LogRecord) -> str:
+    """The text of an unexpected exception may quote any argument. A record is formatted in the task that has logged it."""
+    assert record.exc_info
+    text, secret = without_credentials(formatter.formatException(record.exc_info)), TOKEN.get()
+    return text.replace(secret, HIDDEN) if secret else text
+
+
+class TextFormatter(logging.Formatter):
+    """Formats a record as one line for people, followed by the traceback if there is one."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        if isinstance(record, FormattedLines):
+            return str(record.msg)
+        line = text_line(record.created, record.levelno, record.name, record.getMessage(), _fields(record).items())
+        return f"{line}\n{_traceback(self, record)}" if record.exc_info else line
+
+
+class JsonFormatter(logging.Formatter):
+    """Formats a record as one JSON object, with Consul's ``@`` keys and the fields."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        level = _NAMES.get(record.levelno, "[INFO]").strip("[]").lower()
+        entry = {
+            "@level": level,
+            "@message": record.getMessage(),
+            "@module": record.name.removeprefix("rostra."),
+            "@timestamp": _stamp(record.created),
+        }
+        if record.exc_info:
+            entry["@exception"] = _traceback(self, record)
+        for name, value in _fields(record).items():
+            entry[name] = without_credentials(str(value)) if isinstance(value, str | Exception) else value
+        try:
+            return msgspec.json.encode(entry, enc_hook=str).decode()
+        except (UnicodeEncodeError, OverflowError):  # half a character, or a number of more than 64 bits
+            return json.dumps(entry, default=str)
+
+
+class Tap(logging.Handler):
+    """Keeps the newest lines for one reader and counts the dropped ones. ``notify`` is called for each line and must not block."""
+
+    def __init__(self, level: int, *, as_json: bool, notify: Callable[[], None]) -> None:
+        super().__init__(level)
+        self.setFormatter(JsonFormatter() if as_json else TextFormatter())
+        self.lost = 0
+        self._lines: deque[str] = deque()
+        self._notify = notify
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if len(self._lines) >= TAP_LINES:
+            self._lines.popleft()
+            self.lost += 1
+        self._lines.append(self.format(record))
+        self._notify()
+
+    def take(self) -> tuple[list[str], int]:
+        """Returns the lines since the last call, and the number of lines dropped before them."""
+        lines, lost = list(self._lines), self.lost
+        self._lines.clear()
+        self.lost = 0
+        return lines, lost
+
+
+@contextmanager
+def tapped(level: str, *, as_json: bool, notify: Callable[[], None]) -> Iterator[Tap]:
+    """Taps all lines that this process logs at ``level`` (a key of LEVELS) or above."""
+    root = logging.getLogger("rostra")
+    tap = Tap(LEVELS[level], as_json=as_json, notify=notify)
+    before = root.level
+    root.addHandler(tap)
+    root.setLevel(min(before, tap.level))
+    try:
+        yield tap
+    finally:
+        root.removeHandler(tap)
+        root.setLevel(before)
+
+
+def log_unconditionally(logger: str, message: str, **fields: object) -> None:
+    """Writes a line regardless of the log level, for output that an operator requested."""
+    record = logging.getLogger(logger).makeRecord(logger, logging.INFO, "", 0, message, (), None, extra=fields)
+    for handler in logging.getLogger("rostra").handlers:
+        if not isinstance(handler, Tap) or record.levelno >= handler.level:
+            handler.handle(record)
+
+
+def configure(
+    level: str, *, as_json: bool = False, file: str = "", rotate_bytes: int = 0, rotate_duration_s: float = 0.0, rotate_max_files: int = 0
+) -> None:
+    """Sends the log to standard output and, if set, to ``file``. ``level`` is a key of LEVELS."""
+    root = logging.getLogger("rostra")
+    for handler in list(root.handlers):
+        if not isinstance(handler, Tap):
+            root.removeHandler(handler)
+            handler.close()
+    handlers: list[logging.Handler] = [logging.StreamHandler(sys.stdout)]
+    if file:
+        handlers.append(_file_handler(file, rotate_bytes, rotate_duration_s, rotate_max_files))
+    for handler in handlers:
+        handler.setLevel(LEVELS[level])
+        handler.setFormatter(JsonFormatter() if as_json else TextFormatter())
+        root.addHandler(handler)
+    root.setLevel(LEVELS[level])
+    root.propagate = False
+    # No line names these, and to find them out takes a third of the time of a line (Python's logging HOWTO, "Optimization").
+    logging._srcfile = None
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
+
+
+def _file_handler(file: str, rotate_bytes: int, rotate_duration_s: float, rotate_max_files: int) -> logging.Handler:
+    path = Path(file)
+    if file.endswith("/") or path.is_dir():
+        path = path / "rostra.log"
+    return RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files)
+
+
+class RotatingFile(logging.handlers.BaseRotatingHandler):
+    """A log file that is rotated at ``max_bytes`` (0: no limit) or after ``max_age_s``. The old file gets the time added to its name.
+
+    ``max_files`` old files are kept: 0 keeps all, -1 none, as in Consul's ``log_rotate_max_files``. If another program such as logrotate
+    moves or removes the file, the next line starts a new one. New files get this ``mode``; by default, the group of the file may read it.
+    """
+
+    def __init__(self, path: Path, max_bytes: int, max_age_s: float, max_files: int, *, mode: int = 0o640) -> None:
+        self._mode = mode
+        super().__init__(path, "a", encoding="utf-8")
+        self._path = path
+        self._max_bytes = max_bytes
+        self._max_age_s = max_age_s
+        self._max_files = max_files
+        self._opened_at = time.time()
+
+    def shouldRollover(self, record: logging.LogRecord) -> bool:  # noqa: N802
+        return self._is_due(len(self.format(record)) if self._max_bytes > 0 else 0)
+
+    def rotate_if_due(self, size: int) -> None:
+        """What happens before each line of a log, for a program that passes lines to ``write`` itself."""
+        if self._is_due(size):
+            self.doRollover()
+
+    def write(self, data: bytes) -> int:
+        """Writes to the file at once. Returns how many bytes were written. Raises ``OSError``."""
+        return os.write(self._descriptor, data)
+
+    def _is_due(self, size: int) -> bool:
+        """Whether the file must be rotated before so many more bytes. Opens a new file if the old one was moved."""
+        if self._was_moved():
+            with contextlib.suppress(OSError):  # no permission to create a file: continue in the old one
+                self._reopen()
+        if self._max_age_s > 0 and time.time() - self._opened_at >= self._max_age_s:
+            return True
+        return self._max_bytes > 0 and os.fstat(self._descriptor).st_size + size >= self._max_bytes
+
+    def doRollover(self) -> None:  # noqa: N802
+        try:
+            self._path.rename(self._path.with_name(f"{self._path.stem}-{time.time_ns()}{self._path.suffix}"))
+        except OSError:
+            return  # continue in the same file: a file that is too long is better than lost lines
+        if self._max_files:
+            kept = self._max_files if self._max_files > 0 else 0
+            older = sorted(self._path.parent.glob(f"{self._path.stem}-*{self._path.suffix}"))
+            for path in older[: len(older) - kept]:
+                path.unlink(missing_ok=True)
+        self._reopen()
+
+    def _was_moved(self) -> bool:
+        try:
+            return not os.path.samestat(os.stat(self._path), os.fstat(self._descriptor))
+        except FileNotFoundError:
+            return True
+
+    def _reopen(self) -> None:
+        before, self.stream = self.stream, self._open()
+        if before is not None:
+            before.close()
+        self._opened_at = time.time()
+
+    @property
+    def _descriptor(self) -> int:
+        assert self.stream is not None, "it is opened with the handler"
+        return self.stream.fileno()
+
+    def _open(self) -> TextIOWrapper:
+        return TextIOWrapper(open(self.baseFilename, "ab", opener=shared_opener(self._mode)), encoding=self.encoding)

@@ -1,0 +1,131 @@
+"""Metrics of the process, and the HTTP door (``-metrics-addr``) that serves them together with liveness and readiness.
+
+``/metrics`` has the text format of Prometheus. ``/health/live`` answers 200 while the event loop runs; it does not depend on a leader.
+``/health/ready`` answers 200 if every role is ready, otherwise 503 with the names of the roles that are not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import time
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from prometheus_client import Gauge, Histogram, Metric, generate_latest
+from prometheus_client.core import GaugeMetricFamily
+from prometheus_client.registry import REGISTRY, Collector
+
+from rostra.common.telemetry.garbage import Garbage
+from rostra.common.telemetry.runtime import RUNTIME
+from rostra.errors import RostraError
+
+TEXT_FORMAT: Final = "text/plain; version=0.0.4; charset=utf-8"
+"""The version of Prometheus' text format that every client supports. Version 1.0.0 differs only in names that rostra does not use."""
+LAG_PERIOD_S: Final = 0.5
+REQUEST_TIMEOUT_S: Final = 5.0
+MAX_HEAD_BYTES: Final = 8192
+_NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(ms)?")
+
+_LAG = Histogram(
+    "rostra_loop_lag_seconds",
+    "How late the event loop came to a timer",
+    buckets=(0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3),
+)
+_READY = Gauge("rostra_role_ready", "Whether the role is ready", ["role"])
+_TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
+SHOWN: Final = (RUNTIME,)
+"""The metrics of every process, in addition to those of its roles."""
+
+
+def expose_stats(role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> Callable[[], None]:
+    """Exposes the numbers of a role as metrics. Returns a function that removes them."""
+    collector = StatsCollector(role, stats)
+    REGISTRY.register(collector)
+    return lambda: REGISTRY.unregister(collector)
+
+
+async def watch_loop(readiness: Mapping[str, Callable[[], bool]]) -> None:
+    """Measures the lag of the event loop, and runs due garbage collections between two measurements. Runs until cancelled."""
+    loop = asyncio.get_running_loop()
+    turn, garbage = 0, Garbage(loop.time())
+    while True:
+        used_s, due = time.process_time(), loop.time() + LAG_PERIOD_S
+        await asyncio.sleep(LAG_PERIOD_S)
+        _LAG.observe(max(0.0, loop.time() - due))
+        garbage.collect_due(loop.time(), (time.process_time() - used_s) / LAG_PERIOD_S)
+        turn += 1
+        if turn % 20 == 0:
+            for role, ready in readiness.items():
+                _READY.labels(role).set(ready())
+            _TASKS.set(len(asyncio.all_tasks()))
+
+
+class StatsCollector(Collector):
+    """The numbers of a role as metrics ``rostra_<role>_<number>{group="…"}``, read at each request. Values such as ``1.5ms`` are in
+    milliseconds."""
+
+    def __init__(self, role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> None:
+        self._role = role
+        self._stats = stats
+
+    def collect(self) -> Iterable[Metric]:
+        families: dict[str, GaugeMetricFamily] = {}
+        for group, numbers in self._stats().items():
+            for name, value in numbers.items():
+                if not _NUMBER.fullmatch(value):
+                    continue
+                family = families.setdefault(
+                    name, GaugeMetricFamily(f"rostra_{self._role}_{name}", f"{name} of the role {self._role}", labels=["group"])
+                )
+                family.add_metric([group], float(value.removesuffix("ms")))
+        return families.values()
+
+
+class MetricsDoor:
+    """An HTTP server for GET requests without a body, with one request for each connection."""
+
+    def __init__(self, address: str, readiness: Mapping[str, Callable[[], bool]]) -> None:
+        self._address = address
+        self._readiness = readiness
+        self._server: asyncio.Server | None = None
+
+    async def start(self) -> None:
+        host, _, port = self._address.rpartition(":")
+        try:
+            self._server = await asyncio.start_server(self._serve, host.strip("[]") or "127.0.0.1", int(port), limit=MAX_HEAD_BYTES)
+        except (OSError, ValueError) as error:
+            reason = os.strerror(error.errno) if isinstance(error, OSError) and error.errno else error
+            raise RostraError(f"metrics port: cannot listen on {self._address}: {reason}") from None
+
+    async def stop(self) -> None:
+        if self._server is not None:
+            self._server.close()
+
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        try:
+            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+                head = await reader.readuntil(b"\r\n\r\n")
+                status, content_type, body = self._answer(head.split(b" ", 2)[1].split(b"?")[0])
+                headers = f"Content-Type: {content_type}\r\nContent-Length: {len(body)}\r\nConnection: close"
+                writer.write(f"HTTP/1.1 {status}\r\n{headers}\r\n\r\n".encode() + body)
+                await writer.drain()
+        except (TimeoutError, OSError, IndexError, asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+            pass  # not an HTTP request, or the client has closed the connection
+        finally:
+            writer.close()
+
+    def _answer(self, path: bytes) -> tuple[str, str, bytes]:
+        match path:
+            case b"/metrics":
+                return "200 OK", TEXT_FORMAT, generate_latest()
+            case b"/health/live":
+                return "200 OK", "text/plain", b"alive\n"
+            case b"/health/ready":
+                waiting = [role for role, ready in self._readiness.items() if not ready()]
+                if waiting:
+                    return "503 Service Unavailable", "text/plain", f"not ready: {', '.join(waiting)}\n".encode()
+                return "200 OK", "text/plain", b"ready\n"
+            case _:
+                return "404 Not Found", "text/plain", b"/metrics /health/live /health/ready\n"

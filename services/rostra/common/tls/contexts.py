@@ -1,0 +1,73 @@
+"""TLS contexts for asyncio: for HTTPS and DNS over TLS, which follow a reload, and for checking the certificate of another agent."""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.common.client_tls import client_context
+from rostra.common.tls.certificates import Certificates
+from rostra.common.tls.material import Material
+
+MIN_VERSIONS: Final = {
+    "tls_auto": ssl.TLSVersion.TLSv1_2,
+    "tlsv1_2": ssl.TLSVersion.TLSv1_2,
+    "tlsv1_3": ssl.TLSVersion.TLSv1_3,
+}
+
+
+def server_context(certificates: Certificates, *, protocols: Sequence[str], ask_clients: bool) -> ssl.SSLContext:
+    """Creates the context of a listener. The returned context never changes. It passes each handshake to an inner context, which is
+    replaced when the certificates change.
+
+    OpenSSL calls the server-name callback in every handshake before it selects a certificate, even if the client sends no name.
+    """
+    shown = certificates.material
+    inner = _server(certificates, protocols, ask_clients=ask_clients)
+
+    def follow(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, outer: ssl.SSLContext) -> None:
+        nonlocal shown, inner
+        if certificates.material is not shown:
+            shown = certificates.material
+            inner = _server(certificates, protocols, ask_clients=ask_clients)
+        connection.context = inner
+
+    outer = _server(certificates, protocols, ask_clients=ask_clients)
+    outer.sni_callback = follow
+    return outer
+
+
+def _server(certificates: Certificates, protocols: Sequence[str], *, ask_clients: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.minimum_version = MIN_VERSIONS[certificates.settings.tls_min_version]
+    context.set_alpn_protocols(list(protocols))
+    show(context, certificates.material)
+    if ask_clients:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(cadata=certificates.material.authorities.decode("ascii", "ignore"))
+    return context
+
+
+def peer_check_context(material: Material | None) -> ssl.SSLContext:
+    """Creates a context to read the certificate of another agent. It accepts any name, but only from trusted authorities. Without
+    ``material``, it accepts any certificate."""
+    if material is None:
+        return client_context(is_verified=False, protocols=["h2"])
+    context = client_context(authorities=material.authorities.decode("ascii", "ignore"), protocols=["h2"])
+    context.check_hostname = False
+    show(context, material)
+    return context
+
+
+def show(context: ssl.SSLContext, material: Material) -> None:
+    """Loads the certificate and key into the context. OpenSSL requires files, so the checked bytes are written to files in memory."""
+    chain, key = os.memfd_create("chain", os.MFD_CLOEXEC), os.memfd_create("key", os.MFD_CLOEXEC)
+    try:
+        os.write(chain, material.chain)
+        os.write(key, material.key)
+        context.load_cert_chain(f"/proc/self/fd/{chain}", f"/proc/self/fd/{key}")
+    finally:
+        os.close(chain)
+        os.close(key)

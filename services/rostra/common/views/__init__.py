@@ -1,0 +1,20 @@
+"""Views of the catalog in each process, kept up to date over a stream: the read path of the roles (docs/architecture.md, "A read").
+
+In the order of the data, from the catalog to a reader, and back for writes:
+
+``publisher``         in the catalog: one topic for all its watchers, as snapshots and deltas
+``session``           in the catalog: what one Watch stream sends, and in which order; ``messages`` are the values on the streams
+``watch_driver``      the asyncio shell of the Watch stream; with ``upstreams`` (which catalog), ``near_leader`` and ``rebalance`` (when to
+                      move to another one) and ``silence`` (when a server counts as dead)
+``subscriptions``     the topics on the stream; each fills a ``view``, which is this process's copy of a topic
+``causes``            why no catalog serves this process, for the errors of requests
+``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
+``topic_resolver``    finds the view for a name
+``waiting_readers``   blocking reads, which wait for a view to change
+``callers``           what each token may see and do in this process; ``limited_reader`` reads the views with its rights
+``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
+``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
+``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
+
+All modules are pure except ``hub``, the two drivers, ``waiting_readers`` and ``applied_index``.
+"""

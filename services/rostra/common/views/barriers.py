@@ -1,0 +1,192 @@
+"""Barriers: many reads share one question to the leader and are still linearizable (docs/architecture.md, "A read").
+
+A barrier serves exactly the requests that arrived before it was sent. Requests therefore gather in a batch while the barrier of the
+previous batch is in flight. For each consistency, there is one batch in flight and one that fills.
+
+If a barrier fails, or its stream breaks, it is sent again, and also serves the requests that arrived meanwhile. When the oldest request has
+waited for the hold time, all requests fail. New ones then fail at once, until a leader is seen.
+
+Pure, without clock or stream: the caller passes ``now``, sends the requests that it gets, and resolves the tickets. A ticket is the object
+that the requests of a batch share, such as a future.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator, Sequence
+from typing import Final, Generic, TypeVar
+
+import msgspec
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.messages import BarrierRequest
+from rostra.common.rpc.back_off import BackOff
+from rostra.errors import NoLeader
+
+ANSWER_SLACK_S: Final = 0.5
+"""How long after its timeout a server may still answer a barrier before the stream is closed."""
+
+T = TypeVar("T")
+
+
+class Barrier(msgspec.Struct, frozen=True):
+    """Proof of freshness: the server behind the stream had applied ``index``. Every write that was acknowledged before ``sent_at`` has at
+    most that index. ``sent_at`` and ``reached_at`` are positions: numbers that give the order of events on the hub's streams, and nothing
+    else."""
+
+    consistency: Consistency
+    index: int
+    sent_at: int
+    reached_at: int
+
+
+class Batch(msgspec.Struct, Generic[T]):
+    """Requests that share a barrier and its result."""
+
+    ticket: T
+    deadline: float
+    requests: int = 0
+
+
+class _Lane(msgspec.Struct, Generic[T]):
+    """The batches of one consistency. ``number`` is that of the barrier in flight; 0: none. Only the last batch in ``waiting`` can still
+    fill."""
+
+    consistency: Consistency
+    back_off: BackOff
+    waiting: list[Batch[T]] = msgspec.field(default_factory=list)
+    filling: Batch[T] | None = None
+    in_flight: list[Batch[T]] = msgspec.field(default_factory=list)
+    number: int = 0
+    sent_at: int = 0
+    asked_at: float = 0.0
+    answer_by: float = 0.0
+    retry_at: float = 0.0
+
+    def close_batch(self) -> None:
+        self.in_flight, self.waiting, self.filling = self.waiting, [], None
+
+    def take_back(self) -> None:
+        self.waiting, self.in_flight, self.number = self.in_flight + self.waiting, [], 0
+
+
+class Barriers(Generic[T]):
+    """The barriers of a hub. ``positions`` is shared with the hub's subscriptions."""
+
+    def __init__(self, positions: Iterator[int], rng: random.Random, hold_s: float, new_ticket: Callable[[], T]) -> None:
+        self._positions = positions
+        self._hold_s = hold_s
+        self._new_ticket = new_ticket
+        self._last_number = 0
+        self._lanes = {mode: _Lane[T](mode, BackOff(rng)) for mode in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        self.leaderless = False
+
+    def join(self, consistency: Consistency, now: float) -> T:
+        """Adds a request to the batch that fills, and returns its ticket. Raises ``NoLeader`` while it is known that there is no leader."""
+        if self.leaderless:
+            raise NoLeader
+        lane = self._lanes[consistency]
+        if lane.filling is None:
+            lane.filling = Batch(self._new_ticket(), now + self._hold_s)
+            lane.waiting.append(lane.filling)
+        lane.filling.requests += 1
+        return lane.filling.ticket
+
+    def in_flight(self, consistency: Consistency) -> bool:
+        """Whether a barrier of this consistency is in flight, so that the next one has to wait."""
+        return self._lanes[consistency].number != 0
+
+    def take(self, now: float, patience_s: float) -> tuple[BarrierRequest, int] | None:
+        """Closes a batch, if one is due. Returns the barrier, which the caller sends at once, and the number of requests that it serves.
+        ``patience_s`` is how long this server may look for a leader."""
+        for lane in self._lanes.values():
+            if lane.waiting and not lane.number and lane.retry_at <= now:
+                lane.close_batch()
+                self._last_number += 1
+                lane.number, lane.sent_at = self._last_number, next(self._positions)
+                timeout_s = max(0.0, min(patience_s, lane.in_flight[-1].deadline - now))
+                lane.asked_at, lane.answer_by = now, now + timeout_s + ANSWER_SLACK_S
+                served = sum(batch.requests for batch in lane.in_flight)
+                return BarrierRequest(lane.number, lane.consistency, timeout_s), served
+        return None
+
+    def at_once(self, consistency: Consistency, ask: Callable[[Consistency], int]) -> Barrier | None:
+        """Returns a barrier for requests that arrived before this call. ``ask`` is called at once and returns the index that the server has
+        reached, or 0 if the server has to ask others first. In that case this method returns None; call ``join`` then."""
+        sent_at = next(self._positions)
+        index = ask(consistency)
+        if not index:
+            return None
+        self.leaderless = False
+        return Barrier(consistency, index, sent_at, next(self._positions))
+
+    def reached(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
+        """Takes the answer to a barrier. Returns the proof and the tickets that it resolves; None if the barrier was given up before."""
+        self.leaderless = False
+        lane = self._find(number)
+        if lane is None:
+            return None
+        barrier = Barrier(lane.consistency, index, lane.sent_at, next(self._positions))
+        tickets = [batch.ticket for batch in lane.in_flight]
+        lane.in_flight, lane.number = [], 0
+        lane.back_off.reset()
+        return barrier, tickets
+
+    def failed(self, number: int, now: float) -> float:
+        """Takes the failure of a barrier, which will be sent again. Returns the delay in seconds."""
+        lane = self._find(number)
+        if lane is None:
+            return 0.0
+        lane.take_back()
+        delay_s = lane.back_off.next_delay_s()
+        lane.retry_at = now + delay_s
+        return delay_s
+
+    def lost(self) -> None:
+        """Takes the loss of the stream. Barriers in flight are sent again on the next stream."""
+        for lane in self._lanes.values():
+            lane.take_back()
+            lane.retry_at = 0.0
+
+    def leader_seen(self) -> None:
+        """Accepts requests again, because a leader is known."""
+        self.leaderless = False
+
+    def expire(self, now: float) -> Sequence[T]:
+        """Returns all tickets if one of them has waited for the hold time. The caller fails them with ``NoLeader``."""
+        deadline = self.deadline
+        if deadline is None or deadline > now:
+            return ()
+        self.leaderless = True
+        return self.give_up()
+
+    def give_up(self) -> Sequence[T]:
+        """Removes all batches and returns their tickets."""
+        tickets: list[T] = []
+        for lane in self._lanes.values():
+            tickets += [batch.ticket for batch in (*lane.in_flight, *lane.waiting)]
+            lane.in_flight, lane.waiting, lane.filling = [], [], None
+        return tickets
+
+    @property
+    def deadline(self) -> float | None:
+        """Time at which ``expire`` is due."""
+        batches = (batch for lane in self._lanes.values() for batch in (*lane.in_flight, *lane.waiting))
+        return min((batch.deadline for batch in batches), default=None)
+
+    def overdue(self, now: float) -> bool:
+        """Whether the server has sent no answer to a barrier in time, not even an error."""
+        return any(lane.number and lane.answer_by < now for lane in self._lanes.values())
+
+    @property
+    def asked_at(self) -> float | None:
+        """Time at which the older of the barriers in flight was sent."""
+        return min((lane.asked_at for lane in self._lanes.values() if lane.number), default=None)
+
+    @property
+    def depth(self) -> int:
+        """Number of waiting requests."""
+        return sum(batch.requests for lane in self._lanes.values() for batch in (*lane.in_flight, *lane.waiting))
+
+    def _find(self, number: int) -> _Lane[T] | None:
+        return next((lane for lane in self._lanes.values() if lane.number and lane.number == number), None)

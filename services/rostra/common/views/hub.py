@@ -1,0 +1,320 @@
+"""The hub: the views of the catalog in this process, shared by all its roles (docs/architecture.md, "A read").
+
+How to use it
+-------------
+
+The composition creates one ``Hub`` for each process, runs ``await hub.run()`` in its task group, and passes the hub to the roles. They use
+it through the interfaces ``Reader``, ``BarrierReader`` and ``Writer`` (``rostra.common.views.reader``). ``run`` does not fail if there is
+no catalog: it looks for one until cancelled. Call all methods from the event loop of the process.
+
+- ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
+  topic yet, it subscribes to it and returns None; ``read`` waits for it.
+- ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
+  default reads in one callback. ``barrier_at_once`` is the short way if the leader is in this process.
+- ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
+  data from ``read``.
+- ``write`` returns when the views of this process show the write, or a second after it was applied.
+
+All of them raise ``Busy`` if a topic is new and reads in progress use all places for topics.
+
+Views are live and shared. Use a ``Reading`` before the next await, and do not modify it. Do not keep views: the hub stops updating a
+view when it releases the topic (after ten idle minutes, or if more topics than the limit are in use).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import random
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from rostra.common.access.modes import AccessMode
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.identity import Identity
+from rostra.common.model.topics import Topic
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
+from rostra.common.rpc.caller import CLIENT, TOKEN
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.telemetry.refusals import Refusals
+from rostra.common.views.agreement import Agreement
+from rostra.common.views.barriers import Barrier
+from rostra.common.views.callers import Callers, DownPolicy
+from rostra.common.views.limits import DEFAULT_LIMITS, HubLimits
+from rostra.common.views.reader import CatalogWriter, Outcome, Reading
+from rostra.common.views.subscriptions import Pins, TopicSubscription
+from rostra.common.views.topic_resolver import TopicResolver
+from rostra.common.views.upstreams import Upstream, Upstreams
+from rostra.common.views.view import View
+from rostra.common.views.waiting_readers import WaitingReaders
+from rostra.common.views.watch_driver import WatchDriver
+from rostra.common.views.write_driver import AppliedWrite, WriteDriver
+from rostra.errors import NoLeader, NotReady, RostraError
+
+FIRST_SNAPSHOT_S: Final = 1.0
+"""How long a stale read waits for a topic that the hub has never had."""
+
+CATCH_UP_S: Final = 1.0
+"""How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
+need all of it."""
+NEAR_TURNS: Final = 20
+"""Turns of the event loop in which a message of a catalog in this process arrives. The next one may come only after a second."""
+WORD_S: Final = 0.050
+"""How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
+a barrier."""
+
+
+class Hub:
+    """Implements ``BarrierReader`` and ``Writer``. ``role`` is its name in the Hello to catalogs. If ``datacenter`` is another one, they
+    forward the streams there. ``near`` takes the writes if the catalog is in this process. ``callers`` knows who may see which topics.
+    Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
+    ``expects_tokens``: access control counts as on until a catalog says otherwise."""
+
+    def __init__(
+        self,
+        upstreams: Upstreams,
+        identity: Identity,
+        *,
+        role: str = "gateway",
+        datacenter: str = "",
+        hold_s: float = HOLD_S,
+        limits: HubLimits = DEFAULT_LIMITS,
+        down_policy: DownPolicy | None = None,
+        report_only: bool = False,
+        expects_tokens: bool = False,
+        near: CatalogWriter | None = None,
+        rng: random.Random | None = None,
+    ) -> None:
+        access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
+
+        def connect(upstream: Upstream) -> CatalogStreamClient:
+            return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
+
+        self._hold_s = hold_s
+        self._limits = limits
+        self._near = near
+        rng = rng or random.Random()
+        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng)
+        self._write_driver = WriteDriver(upstreams, connect, self._watch_driver, limits=limits, rng=rng)
+        self._subscriptions = self._watch_driver.subscriptions
+        self._resolver = TopicResolver(self._subscriptions)
+        self.callers = Callers(self, datacenter or identity.datacenter, down_policy, Refusals())
+        self._subscriptions.token_of = self.callers.token_of
+        self._watch_driver.on_loss = self.callers.lost
+        self._watch_driver.on_other_log = self.callers.forget_all
+        self.callers.switch(is_on=access.has_tokens or expects_tokens)
+        agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
+        self._watch_driver.on_hello, self._write_driver.on_hello = agreement.follow, agreement.check
+        self._waiting_readers = WaitingReaders(self._find_views)
+        self._watch_told = False
+        """``AppliedWrite.watch_told`` of the last write."""
+
+    async def run(self) -> None:
+        """Runs the streams until cancelled. Then all waiting calls raise ``NotReady``."""
+        TOKEN.set("")  # the task may have been started by a request; each topic and each write has its own token
+        CLIENT.set("")
+        try:
+            await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
+        finally:
+            self._waiting_readers.refuse(NotReady("the views have stopped"))
+
+    def _drop_views(self) -> None:
+        self._subscriptions.forget()
+        self.callers.forget_all()
+
+    @property
+    def ready(self) -> bool:
+        """Whether the lists of nodes and services are loaded, so that stale reads get an answer."""
+        return self._subscriptions.nodes.loaded and self._subscriptions.services.loaded
+
+    @property
+    def contact(self) -> Contact:
+        return self._watch_driver.contact
+
+    @property
+    def changes(self) -> int:
+        return self._subscriptions.changes
+
+    @property
+    def upstream(self) -> str:
+        """Address of the catalog that updates the views now; empty if there is none."""
+        return self._watch_driver.upstream
+
+    @property
+    def silent(self) -> str:
+        """Address of the last catalog that was given up because it fell silent, and has not answered since; else empty."""
+        return self._watch_driver.silent
+
+    def no_leader_error(self) -> RostraError:
+        """Returns the error for a request that no catalog has served. It names the cause."""
+        return self._watch_driver.no_leader_error()
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        """Returns the figures for ``rostra info``."""
+        numbers = {
+            "upstream": self._watch_driver.upstream,
+            "cluster_id": self._subscriptions.cluster_id,
+            "topics": str(len(self._subscriptions)),
+            "live_topics": str(self._subscriptions.live_count),
+            "reconnects": str(self._watch_driver.reconnects),
+        }
+        return {"views": numbers}
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        return self._watch_driver.barrier(consistency)
+
+    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+        return self._watch_driver.barrier_at_once(consistency, requests)
+
+    def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
+        now = asyncio.get_running_loop().time()
+        views: list[View] = []
+        for topic in topics:
+            view, source = self._resolver.find(topic, now)
+            if source.loaded and (barrier is None or self._subscriptions.covers(barrier, source)):
+                views.append(view)
+        if self._subscriptions.has_requests:
+            self._watch_driver.wake()
+        if len(views) < len(topics):
+            return None
+        return Reading(tuple(views), self._watch_driver.contact, barrier.consistency if barrier else Consistency.STALE)
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        if consistency is Consistency.STALE:
+            return self.peek(topics) or await self._first(topics, timeout_s)
+        deadline = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else timeout_s)
+        if timeout_s is None:
+            # The usual path needs no timer: the hold time of the batch applies to this request.
+            barrier = self.barrier_at_once(consistency, 1) or await asyncio.shield(self.barrier(consistency))
+            return self.peek(topics, barrier) or await self._fresh(topics, consistency, deadline, barrier)
+        return await self._fresh(topics, consistency, deadline, None)
+
+    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+        return await self._waiting_readers.wait(tuple(topics), changed, timeout_s)
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        applied = await self._write(command, request_id or os.urandom(16), self._hold_s if timeout_s is None else timeout_s)
+        if not self.shows(applied.index):
+            await self._show(applied.index, comes_soon=applied.watch_told or self._watch_driver.is_near)
+        return applied.index
+
+    async def _show(self, index: int, *, comes_soon: bool) -> None:
+        if self._watch_driver.is_near:
+            for _ in range(NEAR_TURNS):
+                await asyncio.sleep(0)
+                if self.shows(index):
+                    return
+        if comes_soon:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(WORD_S):
+                    await self._watch_driver.applied.wait_for(index)
+        await self.caught_up(index, timeout_s=CATCH_UP_S)
+
+    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
+        return () if self._near is None or self.callers.refusal else self._near.write_at_once(commands)
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        if self._near is not None and not self.callers.refusal:
+            return self._near.write_soon(command, tell)
+
+        def told(ticket: asyncio.Future[AppliedWrite]) -> None:
+            error = ticket.exception()
+            if isinstance(error, RostraError):
+                tell(error)
+            else:
+                applied = ticket.result()
+                self._watch_told = applied.watch_told
+                tell(applied.index)
+
+        self._write_driver.write_soon(prepare_write(command, os.urandom(16)), self._hold_s, told)
+        return True
+
+    def shows(self, index: int) -> bool:
+        driver = self._watch_driver
+        if driver.applied.index < index:
+            driver.update_applied()
+        return driver.applied.index >= index
+
+    async def show(self, index: int) -> None:
+        await self._show(index, comes_soon=self._watch_told or self._watch_driver.is_near)
+
+    async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> AppliedWrite:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + timeout_s
+        if self._near is not None and not self.callers.refusal:
+            try:
+                return AppliedWrite(await self._near.write(command, request_id=request_id, timeout_s=timeout_s))
+            except NoLeader:
+                pass  # nothing was done; the stream tries again while there is time
+        return await self._write_driver.write(prepare_write(command, request_id), deadline - clock())
+
+    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
+        """Uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
+        process has usually applied the write already; then no barrier is needed."""
+        if not self.shows(index):
+            try:
+                async with asyncio.timeout(timeout_s):
+                    while self._watch_driver.applied.index < index:
+                        await asyncio.shield(self.barrier(Consistency.DEFAULT))
+            except (TimeoutError, RostraError):
+                return False
+        return True
+
+    def hold(self, topic: Topic, changed: Callable[[], None]) -> Callable[[], None]:
+        """Keeps a topic from being released, and calls ``changed`` when its view changes. Returns a function that ends both."""
+        source = self._source(topic)
+        source.pins += 1
+        stop = source.view.listen(changed)
+
+        def end() -> None:
+            stop()
+            source.pins -= 1
+
+        return end
+
+    def release(self, topic: Topic) -> None:
+        """Releases a topic, unless something holds it."""
+        self._subscriptions.release(topic)
+        self._watch_driver.wake()
+
+    def _find_views(self, topics: Sequence[Topic]) -> tuple[Reading | None, Sequence[TopicSubscription]]:
+        return self.peek(topics), [self._source(topic) for topic in topics]
+
+    def _source(self, topic: Topic) -> TopicSubscription:
+        return self._resolver.find(topic, asyncio.get_running_loop().time())[1]
+
+    async def _first(self, topics: Sequence[Topic], timeout_s: float | None) -> Reading:
+        longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
+        return await self.wait(topics, lambda _: True, timeout_s=longest_s)
+
+    async def _fresh(self, topics: Sequence[Topic], consistency: Consistency, deadline: float, barrier: Barrier | None) -> Reading:
+        """Waits alternately for the topics to be live and for a barrier, until one barrier covers all topics."""
+        with Pins() as pins:
+            try:
+                async with asyncio.timeout_at(deadline):
+                    while True:
+                        if barrier is not None:
+                            await self._live(topics, pins)
+                            if reading := self.peek(topics, barrier):
+                                return reading
+                        barrier = await asyncio.shield(self.barrier(consistency))
+                        if reading := self.peek(topics, barrier):
+                            return reading
+            except TimeoutError:
+                raise self._watch_driver.no_leader_error() from None
+
+    async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:
+        """Waits until all topics are live. For a name that does not exist, the list counts. The topics are pinned: if reads ask for more
+        topics than the hub may have, they would otherwise evict each other's topics forever."""
+        for topic in topics:
+            while pins.add(source := self._source(topic)).live_at is None:
+                await self._watch_driver.live(source)
+
+    async def _sweep(self) -> None:
+        while True:
+            await asyncio.sleep(self._limits.idle_s / 8)
+            self._subscriptions.sweep(asyncio.get_running_loop().time())
+            self._watch_driver.wake()

@@ -1,0 +1,443 @@
+"""Keeps the hub's Watch stream open to one of the catalogs, passes its events to the subscriptions, and sends barriers.
+
+``subscriptions`` and ``barriers`` make the decisions; this module has the tasks, timers and futures. All changes between two awaits are
+atomic, so a reader never sees a part of an event.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import logging
+import random
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.history import Relation
+from rostra.common.model.topics import Topic
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
+from rostra.common.role_clients.messages import BarrierAnswer, Delta, Ended, Resumed, SnapshotPart, WatchEvent
+from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.views import metrics
+from rostra.common.views.applied_index import AppliedIndex
+from rostra.common.views.barriers import Barrier, Barriers
+from rostra.common.views.causes import Causes
+from rostra.common.views.limits import HubLimits
+from rostra.common.views.near_leader import NearLeader
+from rostra.common.views.rebalance import Rebalance
+from rostra.common.views.session import UNASKED
+from rostra.common.views.silence import Silence
+from rostra.common.views.subscriptions import Subscriptions, TopicSubscription
+from rostra.common.views.upstreams import Rotation, Upstream, Upstreams
+from rostra.errors import NoLeader, NoServers, NotConnected, NotReady, NotServed, PermissionDenied, Resync, RostraError, Unavailable
+
+log = logging.getLogger("rostra.views")
+
+
+class WatchDriver:
+    """The Watch stream. ``connect`` creates the client for an upstream.
+
+    ``applied`` is the log index that the views have reached. ``silent`` is the address of the last server that was given up because of its
+    silence and has not answered since.
+    """
+
+    def __init__(
+        self,
+        upstreams: Upstreams,
+        connect: Callable[[Upstream], CatalogStreamClient],
+        *,
+        hold_s: float,
+        limits: HubLimits,
+        rng: random.Random,
+    ) -> None:
+        self._upstreams = upstreams
+        self._connect = connect
+        self._hold_s = hold_s
+        self._limits = limits
+        positions = itertools.count(1)  # the order of events on all streams, see Subscriptions.covers
+        self.subscriptions = Subscriptions(positions, max_topics=limits.max_topics, idle_s=limits.idle_s)
+        self.barriers: Barriers[asyncio.Future[Barrier]] = Barriers(positions, rng, hold_s, lambda: self._loop.create_future())
+        self.upstream = ""
+        self.silent = ""
+        self.applied = AppliedIndex()
+        self.reconnects = 0
+        self._stream: WatchStream | None = None
+        self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
+        self._alone = True
+        self._rotation = Rotation(rng)
+        self._rebalance = Rebalance(rng, limits.rebalance_s)
+        self._near_leader = NearLeader(rng, limits.leader_seats, limits.rebalance_s)
+        self._move_to = ""
+        self._back_off = BackOff(rng)
+        self.on_loss: Callable[[], None] = lambda: None
+        """Called when the stream ends."""
+        self.on_other_log: Callable[[], None] = lambda: None
+        """Called when the views were dropped, because they are not of the log that the servers have."""
+        self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
+        """Called before a stream is used. Raises if it must not be."""
+        self._causes = Causes()
+        self._loading: Topic | None = None
+        """The last topic that came in several parts since a barrier was reached."""
+        self._contact = Contact()
+        self._silence: Silence | None = None
+        self._opened_at = 0.0
+        self._to_send = asyncio.Event()
+        self._expiry: asyncio.TimerHandle | None = None
+        self._coming: dict[TopicSubscription, asyncio.Future[None]] = {}
+        self._stopped = False
+
+    @property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    @property
+    def watch_id(self) -> int:
+        """ID of the open stream; 0 if there is none."""
+        return self._stream.watch_id if self._stream is not None else 0
+
+    @property
+    def is_near(self) -> bool:
+        """Whether the server is in this process. ``applied`` then follows the stream without barriers."""
+        return self._stream is not None and self._stream.is_near
+
+    @property
+    def contact(self) -> Contact:
+        """The server's last report. Without a server, no leader is known, and the age of the last contact grows. While the hub moves to
+        another server by its own decision, the last report stays valid."""
+        if self.upstream or self._move_to:
+            return self._contact
+        unheard_ms = round((self._loop.time() - self._silence.heard_at) * 1000) if self._silence else 0
+        last_contact_ms = self._contact.last_contact_ms + unheard_ms
+        return replace(self._contact, known_leader=False, last_contact_ms=last_contact_ms)
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        """Implements ``BarrierReader.barrier``."""
+        if self._stopped:
+            raise NotReady("the views have stopped")
+        if self.barriers.leaderless:
+            raise self.no_leader_error()
+        now = self._loop.time()
+        future = self.barriers.join(consistency, now)
+        if not self.barriers.in_flight(consistency):
+            self._to_send.set()
+        if self._expiry is None:
+            self._expiry = self._loop.call_at(now + self._hold_s, self._expire)
+        return future
+
+    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+        """Implements ``BarrierReader.barrier_at_once``."""
+        # A barrier sent before the lists are live would cover nothing. One of a server behind the views may have to end the stream.
+        if self._stream is None or not self.subscriptions.lists_live or self.subscriptions.history.awaited:
+            return None
+        barrier = self.barriers.at_once(consistency, self._stream.reach)
+        if barrier is not None:
+            self._count(consistency, requests)
+            self._fresh(barrier.index)
+        return barrier
+
+    def update_applied(self) -> None:
+        """Sets ``applied`` to the index that the server has applied, if the server is in this process and the views have everything that it
+        sent."""
+        if self._stream is not None and self.subscriptions.lists_live:
+            self._advance_applied(self._stream.reach(Consistency.STALE))
+
+    async def live(self, subscription: TopicSubscription) -> None:
+        """Waits until a topic is live on a stream. The caller has pinned the topic. Raises the server's error if the server refuses it."""
+        self._to_send.set()
+        if self._stopped:
+            raise NotReady("the views have stopped")
+        if subscription.live_at is None:
+            future = self._coming.get(subscription)
+            if future is None:
+                future = self._coming[subscription] = self._loop.create_future()
+            await asyncio.shield(future)
+
+    def probe(self) -> None:
+        """Sends a barrier, so that the silence of a dead server is noticed soon. Used while a write or a blocking read waits for the
+        server."""
+        if not (self._stopped or self.barriers.leaderless or self.barriers.in_flight(Consistency.DEFAULT)):
+            self.barrier(Consistency.DEFAULT)
+
+    def wake(self) -> None:
+        """Wakes the sender, because there may be something to send."""
+        self._to_send.set()
+
+    def no_leader_error(self) -> RostraError:
+        """Returns the error for a request that no catalog has served in time. It names the cause."""
+        if self._stream is not None and self._stream.hindrance is not None:
+            return self._hindrance(self._stream)
+        addresses = [candidate.address for candidate in self._upstreams.candidates()]
+        return self._causes.error(addresses) if addresses else NoServers(self._upstreams.sought())
+
+    def _hindrance(self, stream: WatchStream) -> NoLeader:
+        """Returns why the server of the open stream has not answered a barrier."""
+        if stream.hindrance:
+            return NotServed(stream.hindrance)
+        if not self._contact.known_leader:
+            return NoLeader()
+        if self._loading is not None:  # without its name, which the token of the request may not know
+            return NotServed(f"this agent is still receiving a large watched topic ({self._loading.kind.name.lower()}) from its server")
+        return NotServed("the leader did not answer in time")
+
+    async def run(self) -> None:
+        """Keeps a stream open until cancelled. Then all waiting requests fail."""
+        try:
+            while True:
+                upstream = self._rotation.choose(self._upstreams.candidates(), self._move_to)
+                if upstream is not None:
+                    await self._try(upstream)
+                if not self._move_to:
+                    await asyncio.sleep(self._back_off.next_delay_s())
+        finally:
+            self._stop()
+
+    async def _try(self, upstream: Upstream) -> None:
+        try:
+            async with self._connect(upstream).watch(self.subscriptions.history.place) as stream:
+                self.on_hello(upstream.address, stream)
+                self._open(stream, upstream)
+                await run_until_first_ends(
+                    views_watch_receiver=self._receive(stream),
+                    views_watch_sender=self._send(stream),
+                    views_watchdog=self._watch_over(stream, upstream),
+                )
+        except RostraError as error:
+            self._log_loss(upstream, error)
+        finally:
+            self._close()
+
+    def _log_loss(self, upstream: Upstream, error: RostraError) -> None:
+        metrics.RECONNECTS.labels("watch").inc()
+        self.reconnects += 1
+        if self.upstream and self._move_to:
+            log.info("catalog left", extra={"upstream": upstream.address, "reason": str(error)})
+            return
+        # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
+        level = logging.INFO if self.upstream else logging.DEBUG
+        event = "catalog lost" if self.upstream else "catalog not reached"
+        log.log(level, event, extra={"upstream": upstream.address, "error": str(error)})
+        refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
+        self._causes.note(
+            upstream.address, NotConnected(upstream.address, refusal) if refusal and isinstance(error, NotConnected) else error
+        )
+        self._move_to = ""
+        self._near_leader.lost(upstream.address, self._loop.time())
+
+    def _open(self, stream: WatchStream, upstream: Upstream) -> None:
+        is_same_cluster = stream.cluster_id == self.subscriptions.cluster_id
+        if not is_same_cluster or stream.relation is Relation.OTHER:
+            self._drop_views(upstream.address, was_put_back=is_same_cluster)
+        self.subscriptions.open(stream.cluster_id, stream.relation)
+        log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
+        self._contact = self.contact
+        self._stream, self.upstream, self._move_to = stream, upstream.address, ""
+        if self.silent == upstream.address:
+            self.silent = ""
+        self._opened_at = self._loop.time()
+        self._silence = Silence(self._limits.silence_s, self._limits.asked_silence_s, self._opened_at)
+        self._check_alternatives()
+        self._choose_move(self._opened_at)
+        self._to_send.set()
+
+    def _drop_views(self, address: str, *, was_put_back: bool) -> None:
+        if was_put_back:
+            about = {"upstream": address, "seen_index": self.subscriptions.history.place.index}
+            log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
+        self.subscriptions.forget()
+        self.on_other_log()
+
+    def _close(self) -> None:
+        self._stream, self.upstream, self._loading = None, "", None
+        self.applied.restart(0)  # the next writes may get their indexes from another log
+        self.subscriptions.close()
+        self.on_loss()
+        self.barriers.lost()
+        metrics.LIVE_TOPICS.set(0)
+
+    def _stop(self) -> None:
+        self._stopped = True
+        if self._expiry is not None:
+            self._expiry.cancel()
+        for barrier in self.barriers.give_up():
+            _refuse(barrier, NotReady("the views have stopped"))
+        for coming in self._coming.values():
+            _refuse(coming, NotReady("the views have stopped"))
+        self._coming.clear()
+
+    async def _send(self, stream: WatchStream) -> None:
+        while True:
+            request = self.subscriptions.take()
+            if request is not None:
+                await stream.send(request)
+            # A barrier sent before the lists are live would cover nothing.
+            elif self.subscriptions.lists_live and (closed := self.barriers.take(self._loop.time(), self._patience_s())):
+                barrier, served = closed
+                self._count(barrier.consistency, served)
+                if index := stream.reach(barrier.consistency):
+                    self._answered(BarrierAnswer(barrier.number, index, None))
+                else:
+                    await stream.send(barrier)
+            else:
+                self._to_send.clear()
+                await self._to_send.wait()
+
+    async def _receive(self, stream: WatchStream) -> None:
+        silence = self._silence
+        assert silence is not None, "the stream is open"
+        while True:
+            event = await stream.receive()
+            silence.hear(self._loop.time())
+            self.subscriptions.history.reached(stream.place)
+            self._take(event)
+            if stream.is_near and len(self.applied):
+                self.update_applied()
+
+    def _take(self, event: WatchEvent) -> None:
+        match event:
+            case Delta():
+                self._came_live(self.subscriptions.delta(event))
+            case BarrierAnswer():
+                self._answered(event)
+            case Contact():
+                self._contact = event
+                if event.known_leader:
+                    self.barriers.leader_seen()
+                    if self.subscriptions.history.awaited:
+                        self.probe()  # the answer tells whether the server lags, or its log was put back
+            case SnapshotPart():
+                if event.more:
+                    self._loading = self.subscriptions.topic_of(event.subscription)
+                else:
+                    metrics.TOPICS_CAME_LIVE.labels("snapshot").inc()
+                self._came_live(self.subscriptions.snapshot(event))
+                if self.subscriptions.has_requests:
+                    self._to_send.set()
+                while self.subscriptions.dropped:
+                    coming = self._coming.pop(self.subscriptions.dropped.popleft(), None)
+                    if coming is not None:
+                        _refuse(coming, PermissionDenied("Permission denied: the rights of the token have changed"))
+            case Resumed():
+                metrics.TOPICS_CAME_LIVE.labels("resumed").inc()
+                self._came_live(self.subscriptions.resumed(event))
+            case Ended():
+                self._ended(event)
+
+    def _came_live(self, subscription: TopicSubscription | None) -> None:
+        if subscription is None:
+            return
+        if self.subscriptions.lists_live:
+            self._back_off.reset()
+            self._to_send.set()
+        coming = self._coming.pop(subscription, None)
+        if coming is not None and not coming.done():
+            coming.set_result(None)
+
+    def _ended(self, event: Ended) -> None:
+        subscription = self.subscriptions.ended(event)
+        coming = self._coming.pop(subscription, None) if subscription else None
+        if coming is not None:
+            _refuse(coming, event.error)
+
+    def _answered(self, answer: BarrierAnswer) -> None:
+        if answer.error is not None:
+            delay_s = self.barriers.failed(answer.number, self._loop.time())
+            if self._alone:
+                self._loop.call_later(delay_s, self._to_send.set)
+                return
+            raise answer.error
+        if answer.number != UNASKED and self.subscriptions.history.is_lost(answer.index):
+            self._drop_views(self.upstream, was_put_back=True)
+            raise Resync("the log ends before the views")
+        reached = self.barriers.reached(answer.number, answer.index)
+        self._fresh(answer.index)
+        if reached is not None:
+            barrier, futures = reached
+            self._causes.clear()
+            self._loading = None
+            for future in futures:
+                if not future.done():
+                    future.set_result(barrier)
+            self._to_send.set()
+
+    def _fresh(self, index: int) -> None:
+        """Takes note that the server was as fresh as the leader, and that the views have reached ``index``."""
+        self._advance_applied(index)
+        if not (self._contact.known_leader and self._contact.caught_up):
+            self._contact = replace(self._contact, known_leader=True, last_contact_ms=0, caught_up=True)
+
+    def _advance_applied(self, index: int) -> None:
+        if index > self.applied.index:
+            self.applied.advance(index)
+
+    def _count(self, consistency: Consistency, served: int) -> None:
+        tally = self._tallies[consistency]
+        tally.barriers += 1
+        tally.reads += served
+
+    async def _watch_over(self, stream: WatchStream, upstream: Upstream) -> None:
+        silence = self._silence
+        assert silence is not None, "the stream is open"
+        while True:
+            await asyncio.sleep(silence.next_look - self._loop.time())
+            now = self._loop.time()
+            self._check_alternatives()
+            metrics.QUEUE_DEPTH.labels("barriers").set(self.barriers.depth)
+            metrics.LIVE_TOPICS.set(self.subscriptions.live_count)
+            for tally in self._tallies.values():
+                tally.show()
+            self._move_to = self._choose_move(now)
+            if self._move_to:
+                raise Unavailable(f"moving to {self._move_to}, which is the leader or a new server")
+            if not self._alone and silence.is_overdue(now):
+                self.probe()
+            if reason := silence.look(now, self._asked_at()):
+                self.silent = upstream.address
+                raise Unavailable(reason)
+            if self.barriers.overdue(now):
+                raise self._hindrance(stream)
+            # The server may be cut off from the leader; another server may know it.
+            lonely = self.barriers.leaderless and not self._contact.known_leader
+            if lonely and not self._alone and now - self._opened_at > self._limits.patience_s:
+                raise self._hindrance(stream)
+
+    def _expire(self) -> None:
+        self._expiry = None
+        expired = self.barriers.expire(self._loop.time())
+        for future in expired:
+            _refuse(future, self.no_leader_error())
+        deadline = self.barriers.deadline
+        if deadline is not None:
+            self._expiry = self._loop.call_at(deadline, self._expire)
+
+    def _patience_s(self) -> float:
+        return self._hold_s if self._alone else self._limits.patience_s
+
+    def _asked_at(self) -> float | None:
+        """Time since which a request waits for this server although another server could answer it; None if there is none."""
+        if self._alone:
+            return None
+        if self.subscriptions.lists_live:
+            return self.barriers.asked_at
+        return self._opened_at if self.barriers.depth else None
+
+    def _choose_move(self, now: float) -> str:
+        """Returns the server to move to, because it is the leader or new; empty: stay."""
+        addresses = [candidate.address for candidate in self._upstreams.candidates()]
+        newcomer = self._rebalance.choose_server(addresses, self.upstream, now)
+        leader = self._contact.leader_address if self._contact.known_leader else ""
+        population = self._upstreams.population()
+        if leader in addresses and self._near_leader.has_seat(population):
+            return self._near_leader.choose_server(leader, addresses, self.upstream, population, now)
+        return newcomer
+
+    def _check_alternatives(self) -> None:
+        self._alone = all(candidate.address == self.upstream for candidate in self._upstreams.candidates())
+
+
+def _refuse(future: asyncio.Future[Barrier] | asyncio.Future[None], error: RostraError) -> None:
+    if not future.done():
+        future.set_exception(error)
+        future.exception()  # marks it as retrieved: it is no error if no request waits for it any more

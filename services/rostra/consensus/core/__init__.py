@@ -1,0 +1,17 @@
+"""Raft, after Ongaro's thesis (2014), without clock, disk and network.
+
+``raft``           every transition of Raft
+``model``          values that core, storage and driver exchange
+``messages``       the messages of Raft
+``timing``         timeouts
+``log``            the core's view of the log
+``configuration``  the cluster membership and its history
+``retention``      how large the log may grow, and how much of it stays after a snapshot
+``progress``       a leader's knowledge of one peer
+``quorum``         calculations with majorities
+``lease``          the leader lease
+``grants``         read grants: followers answer default reads without asking the leader
+``read_index``     reads that wait for proof of leadership
+``ready``          the effects that the core asks of the driver, and its limits
+``events``         events for logs and metrics
+"""

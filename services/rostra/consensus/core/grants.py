@@ -1,0 +1,170 @@
+"""Read grants: a follower answers default reads by itself for a short time (after quorum leases, Moraru et al., 2014).
+
+While a grant may be in force, the leader commits nothing that the follower has not acknowledged. So the follower's disk has every entry
+that any client or reader was told of, and the follower can answer a read without a message. Four rules make this safe:
+
+- *The follower stops first.* It counts the grant from the time of its own request, by its own clock. The leader counts from the later time
+  at which the request arrived, and longer by ``CLOCK_RATE_MARGIN``.
+- *No grant outlasts the leader's lease* as it was known when the grant was given. So no other server can be elected before the grant ends.
+  A leader that steps down grants no vote before that time either.
+- *Each append states the grant in full.* An append without a grant ends it, and the answer shows that it has ended.
+- *No grant spans a transfer of the leadership or a change of the membership.* A transfer waits until all grants have ended. An append with
+  a change states no grant, so the change is committed only when no follower has one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.consensus.core.lease import CLOCK_RATE_MARGIN
+from rostra.consensus.core.messages import NO_ANSWER, ReadGrant
+from rostra.consensus.core.model import PeerId
+from rostra.consensus.core.progress import Progress
+
+PATIENCE_S: Final = 0.1
+"""A follower that holds back an entry for longer than this loses its grant."""
+REFUSAL_S: Final = 10.0
+"""It gets no other one for this time."""
+MEASURED_S: Final = 0.5
+"""The time over which a follower counts its reads."""
+KEPT_SHARE: Final = 0.4
+"""A follower keeps asking for grants until its reads fall below this part of the rate at which it began to ask."""
+
+
+class _Given(Struct):
+    """What the leader knows of one follower. Times with ``_at`` are by the leader's clock, ``requested`` is by the follower's."""
+
+    requested: float = 0.0
+    requested_at: float = -math.inf
+    grant: ReadGrant | None = None
+    ends_at: float = -math.inf
+    ended_by: float = math.inf
+    """The first round whose appends do not have the grant any more."""
+    lacks: int = 0
+    lacks_since: float = math.inf
+    """The entry for which the commit index waits, because only this follower does not have it, and since when."""
+    refused_until: float = -math.inf
+
+
+class GivenGrants:
+    """The grants of one leader in one term."""
+
+    def __init__(self, longest_s: float) -> None:
+        self._longest_s = longest_s
+        self._given: dict[PeerId, _Given] = {}
+
+    def __bool__(self) -> bool:
+        """Whether a follower wants a grant, or may have one."""
+        return bool(self._given)
+
+    @property
+    def renewal_s(self) -> float:
+        """How often the grants must be renewed: two renewals may be lost."""
+        return self._longest_s / 3 if self._given else math.inf
+
+    def in_force_until(self) -> float:
+        """The time at which the last grant ends."""
+        return max((given.ends_at for given in self._given.values()), default=-math.inf)
+
+    def answered(self, peer: PeerId, requested: float, round_: int, now: float) -> bool:
+        """A follower answered an append of that round. Returns True if this shows that its grant has ended early."""
+        given = self._given.get(peer)
+        if given is None:
+            if not requested:
+                return False
+            given = self._given[peer] = _Given()
+        if requested > given.requested or not requested or now > given.requested_at + self._longest_s:
+            given.requested, given.requested_at = requested, now  # an answer that waited for the disk may be older than the last one
+        if round_ < given.ended_by or given.ends_at <= now:
+            return False
+        given.ends_at, given.ended_by = -math.inf, math.inf
+        return True
+
+    def renew(self, round_: int, now: float, lease_until: float, followers: Mapping[PeerId, Progress], commit_index: int) -> None:
+        """Decides which grants the appends of this round state. ``lease_until``: minus infinity if there must be no grants."""
+        for peer, given in self._given.items():
+            if lease_until <= now or now < given.refused_until:
+                if given.grant is not None:
+                    given.grant, given.ended_by = None, round_
+            elif given.requested and peer in followers and followers[peer].match_index >= commit_index:
+                self._extend(given, now, lease_until)
+            if given.ends_at <= now:
+                given.grant = None
+
+    def forget_ended(self, now: float) -> None:
+        """Forgets the followers that have no grant and want none. First, the entries that waited for them must be committed."""
+        for peer, given in list(self._given.items()):
+            wanted_until = given.requested_at + self._longest_s if given.requested else -math.inf
+            if now >= max(given.ends_at, wanted_until, given.refused_until):
+                del self._given[peer]
+
+    def _extend(self, given: _Given, now: float, lease_until: float) -> None:
+        length_s = min(self._longest_s, (lease_until - given.requested_at) * CLOCK_RATE_MARGIN)
+        ends_at = given.requested_at + length_s / CLOCK_RATE_MARGIN
+        if ends_at > max(now, given.ends_at):
+            given.grant, given.ends_at, given.ended_by = ReadGrant(given.requested, length_s), ends_at, math.inf
+
+    def of(self, peer: PeerId) -> ReadGrant | None:
+        """The grant that an append to this follower states."""
+        given = self._given.get(peer)
+        return None if given is None else given.grant
+
+    def limit(self, index: int, now: float, progress: Mapping[PeerId, Progress]) -> int:
+        """The last entry up to ``index`` that every follower with a grant has on its disk."""
+        allowed = index
+        for peer, given in self._given.items():
+            if given.ends_at <= now:
+                continue
+            match_index = progress[peer].match_index
+            if match_index >= given.lacks:
+                given.lacks, given.lacks_since = (index, now) if match_index < index else (0, math.inf)
+            elif now > given.lacks_since + PATIENCE_S:
+                given.refused_until = now + REFUSAL_S
+            allowed = min(allowed, match_index)
+        return allowed
+
+
+class HeldGrant:
+    """The grant of this server as a follower, and whether it pays to have one."""
+
+    def __init__(self, now: float, wanted_from: float) -> None:
+        self._started_at = now
+        self._stated_in = (0, 0)
+        self._until = -math.inf
+        self._wanted_from = wanted_from
+        self._is_wanted = False
+        self._reads = 0
+        self._counted_since = now
+
+    def holds(self, now: float) -> bool:
+        """Whether this server may answer a read that arrived before ``now``."""
+        return now < self._until
+
+    def stated(self, term: int, round_: int, grant: ReadGrant | None, now: float) -> None:
+        """An append of the leader states the grant. Only the newest statement counts, and none that answers a request from before the last
+        start: the leader may have learned from this server that such a grant has ended."""
+        if round_ == NO_ANSWER or (term, round_) < self._stated_in:
+            return
+        self._stated_in = (term, round_)
+        is_valid = grant is not None and self._started_at <= grant.requested <= now
+        self._until = grant.requested + grant.length_s if grant is not None and is_valid else -math.inf
+
+    def drop(self) -> None:
+        """The leader is lost."""
+        self._until = -math.inf
+
+    def count_read(self) -> None:
+        """A read needed the grant, or a question to the leader."""
+        self._reads += 1
+
+    def request(self, now: float) -> float:
+        """The request in an answer to the leader: the time of the answer, or 0 if a grant would not pay."""
+        if now >= self._counted_since + MEASURED_S:
+            wanted_from = self._wanted_from * (KEPT_SHARE if self._is_wanted else 1.0)
+            self._is_wanted = self._reads >= wanted_from * (now - self._counted_since)
+            self._reads, self._counted_since = 0, now
+        return now if self._is_wanted else 0.0

@@ -1,0 +1,241 @@
+"""The connections to the other servers: one message stream to each, forwarded proposals, and snapshots (implements ``Transport``).
+
+Delivery does not need to be reliable: Raft repeats the messages that a broken stream loses. Gossip gives the address for each node ID, and
+the last known one is kept. Until gossip shows one, the address from the configuration is used.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from grpc import aio
+
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.channels import Connector, MetadataChannel
+from rostra.common.rpc.hello import make_hello
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.messages import Message
+from rostra.consensus.core.model import PeerId, SnapshotMeta
+from rostra.consensus.peers.forwarding import Forwarder
+from rostra.consensus.peers.link import Link
+from rostra.consensus.peers.snapshot_stream import SnapshotStream
+from rostra.consensus.service.convert import peer_to_proto, snapshot_header
+from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.tickets import TICKET_KEY, TicketCheck, Tickets
+from rostra.consensus.storage.snapshots import SnapshotStore
+from rostra.errors import NotLeader, Unavailable
+from rostra.v1 import common_pb2, consensus_pb2, raft_pb2
+from rostra.v1.consensus_pb2_grpc import ConsensusServiceStub
+from rostra.v1.raft_pb2_grpc import RaftServiceStub
+
+if TYPE_CHECKING:
+    from rostra.v1.consensus_pb2_grpc import ConsensusServiceAsyncStub
+
+RECONNECT_S: Final = (0.01, 0.5)
+CALL_TIMEOUT_S: Final = 2.0
+
+MAX_LINKS: Final = 64
+"""Maximum number of links, unless the peers are members. Messages also arrive from former or future members, and with invented IDs. This
+limits how many of those get an answer."""
+
+T = TypeVar("T")
+
+
+class AddressBook:
+    """The addresses of the servers, by node ID."""
+
+    def __init__(self, configuration: Callable[[], Configuration]) -> None:
+        self._configuration = configuration
+        self._by_gossip: dict[str, Sequence[str]] = {}
+
+    def learn(self, node_id: str, addresses: Sequence[str]) -> None:
+        """Stores the addresses that gossip shows. There are several if another process runs on a copy of the server's data folder."""
+        self._by_gossip[node_id] = addresses
+
+    def is_member(self, peer: PeerId) -> bool:
+        """Whether the latest configuration has this peer."""
+        return peer in self._configuration().by_id
+
+    def members(self) -> Iterable[PeerId]:
+        """The peers of the latest configuration."""
+        return self._configuration().by_id
+
+    def find(self, peer: PeerId) -> str:
+        """HOST:PORT, or empty if no address is known. If gossip shows several addresses, every server uses the one from the configuration.
+        If some servers used the copy and others the original, the two processes could give the same vote twice."""
+        claimed = self._by_gossip.get(peer.node_id, ())
+        if len(claimed) == 1:
+            return claimed[0]
+        member = self._configuration().by_id.get(peer)
+        return "" if member is None else member.address
+
+
+class Peers:
+    """Connects to a peer when there is something to send, and again after a failure, while ``run`` is running."""
+
+    def __init__(self, identity: Identity, book: AddressBook, own: Callable[[], PeerId], connector: Connector, rng: random.Random) -> None:
+        self.connector = connector
+        self.identity = identity
+        self.book = book
+        self.own = own
+        self.rng = rng
+        self.cluster_id: Callable[[], str] = lambda: ""
+        self.unreachable: Callable[[PeerId], None] = lambda _: None
+        self.by_gossip: Callable[[], Iterable[str]] = tuple
+        """The node IDs of the servers that gossip shows. A server that is new, or lags, does not have its leader in the configuration."""
+        self.tickets = Tickets()
+        self.ticket_check = TicketCheck(self._other_servers, self._ask_for_ticket)
+        self._links: dict[PeerId, Link] = {}
+        self._forwarders: dict[PeerId, Forwarder] = {}
+        self._tasks: asyncio.TaskGroup | None = None
+        self._channels: dict[str, aio.Channel] = {}
+
+    async def run(self) -> None:
+        """Runs the connections until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as self._tasks:
+                await asyncio.get_running_loop().create_future()
+        finally:
+            self._tasks = None
+            for channel in self._channels.values():
+                await channel.close()
+
+    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
+        """Queues the messages, or drops them. Never blocks."""
+        if self._tasks is None:
+            return
+        link = self._links.get(peer)
+        if link is None and len(self._links) >= MAX_LINKS and not self.book.is_member(peer):
+            return
+        if link is None:
+            link = self._links[peer] = Link(self, peer)
+            self._tasks.create_task(link.run(), name=f"consensus: messages to {peer.node_id}")
+        link.put(batch, can_wait=can_wait)
+
+    async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
+        """Forwards commands to the leader. After ``UnknownOutcome`` they may be committed, after any other error they are not."""
+        if self._tasks is None:
+            raise Unavailable("this server is starting or stopping")
+        return await self._forwarder(leader, self._tasks).propose(commands, only_in_term, level, timeout_s)
+
+    def keep_open(self, leader: PeerId) -> bool:
+        """Whether the stream for forwarded commands is open. If not, it is opened in the background."""
+        return self._tasks is not None and self._forwarder(leader, self._tasks).keep_open()
+
+    def _forwarder(self, leader: PeerId, tasks: asyncio.TaskGroup) -> Forwarder:
+        forwarder = self._forwarders.get(leader)
+        if forwarder is None:
+            forwarder = self._forwarders[leader] = Forwarder(self, leader)
+            tasks.create_task(forwarder.run(), name=f"consensus: proposals for {leader.node_id}")
+        return forwarder
+
+    def leader_changed(self, leader: PeerId) -> None:
+        """As ``Transport.leader_changed``."""
+        for former, forwarder in self._forwarders.items():
+            if former != leader:
+                forwarder.give_up("another server has become leader")
+
+    async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
+        """Sends a snapshot, from the offset that the peer already has. Returns True once the peer has installed it."""
+        channel = self.channel(peer)
+        if channel is None:
+            return False
+        stub = RaftServiceStub(channel)
+        size, checksum = snapshots.measure(meta)
+        offer = raft_pb2.InstallSnapshotOffer(
+            term=term,
+            sender=peer_to_proto(self.own()),
+            receiver=peer_to_proto(peer),
+            header=snapshot_header(meta, meta.cluster_id),
+            size_bytes=size,
+            data_crc32=checksum,
+        )
+        hello = raft_pb2.InstallSnapshotRequest(hello=self.hello())
+        async with SnapshotStream(stub.InstallSnapshot, hello, raft_pb2.InstallSnapshotRequest(offer=offer)) as stream:
+            offset = await stream.resume_at()
+            chunks = snapshots.read(meta, offset)
+            while (data := await asyncio.to_thread(next, chunks, None)) is not None:
+                await stream.send(offset, data)
+                offset += len(data)
+            return await stream.finish(offset) >= meta.index
+
+    async def ask_status(self, address: str) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        """The status of the server at that address."""
+        async with self.connector.connect(address) as channel:
+            request = consensus_pb2.ConsensusServiceGetStatusRequest()
+            return await _asked(ConsensusServiceStub(channel).GetStatus(request, timeout=CALL_TIMEOUT_S))
+
+    async def ask_status_of(self, peer: PeerId, timeout_s: float) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        """The status of a known server, over the connection that is kept to it."""
+        return await _asked(self._consensus_of(peer).GetStatus(consensus_pb2.ConsensusServiceGetStatusRequest(), timeout=timeout_s))
+
+    def _other_servers(self) -> Iterable[PeerId]:
+        known = (*(PeerId(node_id, "") for node_id in self.by_gossip()), *self.book.members())
+        return [peer for peer in known if peer.node_id != self.identity.id]
+
+    async def _ask_for_ticket(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        """Waits for the connection: a server that has just started calls before this one has connected to it again."""
+        request = consensus_pb2.ConsensusServiceGetStatusRequest(ticket_for=self.identity.id)
+        return await _asked(self._consensus_of(peer).GetStatus(request, timeout=CALL_TIMEOUT_S, wait_for_ready=True))
+
+    async def ask_to_change(self, leader: PeerId, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
+        """Forwards a membership change to the leader."""
+        return await _asked(self._consensus_of(leader).ChangeMember(request, timeout=HOLD_S))
+
+    async def ask_to_transfer(
+        self, leader: PeerId, request: consensus_pb2.TransferLeadershipRequest
+    ) -> consensus_pb2.TransferLeadershipResponse:
+        """Forwards a leadership transfer to the leader."""
+        return await _asked(self._consensus_of(leader).TransferLeadership(request, timeout=HOLD_S))
+
+    async def ask_for_configuration(self, leader: PeerId) -> consensus_pb2.GetConfigurationResponse:
+        """The membership from the leader."""
+        return await _asked(self._consensus_of(leader).GetConfiguration(consensus_pb2.GetConfigurationRequest(), timeout=CALL_TIMEOUT_S))
+
+    def _consensus_of(self, leader: PeerId) -> ConsensusServiceAsyncStub:
+        channel = self.channel(leader)
+        if channel is None:
+            raise NotLeader(leader.node_id)
+        return ConsensusServiceStub(channel)
+
+    def channel(self, peer: PeerId) -> aio.Channel | None:
+        """A channel to the current address of the peer; None if no address is known."""
+        address = self.book.find(peer)
+        if not address:
+            return None
+        if address not in self._channels:
+            self._channels[address] = self.connector.connect(address)
+        return self.with_ticket(self._channels[address], peer.node_id)
+
+    def with_ticket(self, channel: aio.Channel, node_id: str) -> aio.Channel:
+        """The channel to a server, with calls that prove to it that they come from a server."""
+        return MetadataChannel(channel, TICKET_KEY, self.tickets.to(node_id))
+
+    def address(self, peer: PeerId) -> str:
+        """The address of the peer, or empty."""
+        return self.book.find(peer)
+
+    def lost(self, peer: PeerId) -> None:
+        """Messages in flight to the peer were lost."""
+        self.unreachable(peer)
+
+    def hello(self) -> common_pb2.Hello:
+        """The Hello of this server."""
+        return make_hello(self.identity, "consensus", self.cluster_id())
+
+    def pause_s(self, failures: int) -> float:
+        """The delay before the next attempt to connect."""
+        shortest, longest = RECONNECT_S
+        return float(min(longest, shortest * 2 ** min(failures, 16)) * self.rng.uniform(0.5, 1.0))
+
+
+async def _asked(call: Awaitable[T]) -> T:
+    try:
+        return readable(await call)
+    except aio.AioRpcError as error:
+        raise error_from_rpc(error) from None

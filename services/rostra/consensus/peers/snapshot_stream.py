@@ -1,0 +1,55 @@
+"""The stream that sends a snapshot to a peer, in chunks, from the offset that the peer already has."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import zlib
+from collections.abc import AsyncIterator
+from typing import Final
+
+from rostra.common.role_clients.streams import BidiStream
+from rostra.common.rpc.status import error_from_detail
+from rostra.errors import Timeout
+from rostra.v1 import raft_pb2
+
+SNAPSHOT_TIMEOUT_S: Final = 60.0
+"""Sending fails if the peer neither accepts a chunk nor answers for this long."""
+
+
+class SnapshotStream(BidiStream[raft_pb2.InstallSnapshotRequest, raft_pb2.InstallSnapshotResponse]):
+    """Sends a snapshot in chunks. Each method raises ``Timeout`` if the peer does not react within ``SNAPSHOT_TIMEOUT_S``."""
+
+    async def resume_at(self) -> int:
+        """The next offset that the peer needs. Raises the peer's error if it refuses the snapshot."""
+        async with _time_limit():
+            return (await self._answer()).received_bytes
+
+    async def send(self, offset: int, data: bytes) -> None:
+        """Sends one chunk."""
+        chunk = raft_pb2.SnapshotChunk(offset=offset, data=data, crc32=zlib.crc32(data))
+        async with _time_limit():
+            await self.write(raft_pb2.InstallSnapshotRequest(chunk=chunk))
+
+    async def finish(self, offset: int) -> int:
+        """Ends the snapshot. Returns the last index that the installed snapshot covers."""
+        async with _time_limit():
+            await self.write(raft_pb2.InstallSnapshotRequest(chunk=raft_pb2.SnapshotChunk(offset=offset, last=True)))
+            while (answer := await self._answer()).WhichOneof("content") != "installed_index":
+                pass
+        return answer.installed_index
+
+    async def _answer(self) -> raft_pb2.InstallSnapshotResponse:
+        answer = await self.read()
+        if answer.HasField("refusal"):
+            raise error_from_detail(answer.refusal)
+        return answer
+
+
+@contextlib.asynccontextmanager
+async def _time_limit() -> AsyncIterator[None]:
+    try:
+        async with asyncio.timeout(SNAPSHOT_TIMEOUT_S):
+            yield
+    except TimeoutError:
+        raise Timeout(f"the peer did not react within {SNAPSHOT_TIMEOUT_S:g} s") from None

@@ -1,0 +1,51 @@
+"""The interface through which the driver reaches the other servers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from rostra.consensus.core.messages import Message
+from rostra.consensus.core.model import PeerId, SnapshotMeta
+from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.storage.snapshots import SnapshotStore
+from rostra.errors import NotLeader
+
+
+class Transport(Protocol):
+    """Messages may be lost, duplicated and reordered: the protocol repeats them where necessary."""
+
+    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
+        """Sends the messages in order, or drops them. Never blocks. Calls ``Consensus.unreachable`` if the connection breaks. ``can_wait``:
+        the messages are not urgent, so they may be delayed for some milliseconds and sent together with the next ones."""
+        ...
+
+    async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
+        """Sends a snapshot in chunks, from the offset that the peer already has. Returns True once the peer has installed it."""
+        ...
+
+    async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
+        """Forwards commands to the leader, which does not forward them again. A broken connection gives ``UnknownOutcome``."""
+        ...
+
+    def leader_changed(self, leader: PeerId) -> None:
+        """There is a new leader. Proposals that were forwarded to a former leader are given up, since it may hang and never answer."""
+        ...
+
+
+class NoTransport:
+    """For a server without peers."""
+
+    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
+        """Does nothing."""
+
+    async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
+        """Sends nothing."""
+        return False
+
+    async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
+        """Raises ``NotLeader``."""
+        raise NotLeader(leader.node_id)
+
+    def leader_changed(self, leader: PeerId) -> None:
+        """Does nothing."""

@@ -1,0 +1,12 @@
+"""The Raft engine: the asyncio shell of ``rostra.consensus.core``.
+
+``servicer``        RaftService: messages, snapshots and bootstrap proposals of other servers
+``driver``          runs the core in turns; the public API of one server
+``proposer``        collects proposals and appends them to the log
+``reads``           readers that share one request to the core
+``state_machines``  snapshots of the attached state machines, and the duties of a leader
+``membership``      Raft's members, for operators
+``servers``         the servers that gossip shows
+``bootstrap``       the first configuration of a cluster of several servers
+``role``            store, driver and services as one object
+"""

@@ -1,0 +1,589 @@
+"""The asyncio shell around the core, and the public API of one consensus server.
+
+One task runs in turns. Input (messages, proposals, reads, completed writes) waits for the next turn. A turn passes all of it to the core,
+calls ``tick``, and performs the effects that the core returns. So all input of one turn shares one append for each peer, one write, one
+fsync and one read round. Nothing else runs between two awaits, so the core needs no lock. Only the store works in another thread; it
+reports back to the event loop with the number of the last completed write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import time
+import uuid
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from random import Random
+from typing import Final
+
+from rostra.common.model.consensus import Committed, CommittedEntry, TakeEntries
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.events import Event
+from rostra.consensus.core.messages import AppendRequest, Contradiction, Message, ReadIndexQuery, ReadIndexReply
+from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
+from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.core.ready import Options, Ready
+from rostra.consensus.core.timing import Timing
+from rostra.consensus.peers.transport import NoTransport, Transport
+from rostra.consensus.raft.proposer import Proposer
+from rostra.consensus.raft.reads import ReadBatches
+from rostra.consensus.raft.state_machines import StateMachines
+from rostra.consensus.service import report
+from rostra.consensus.service.convert import committed
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import HEARTBEAT_DELAY, RAFT, Elections, count_event, observe_step
+from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.view import Leadership, View
+from rostra.consensus.service.watch import Watched
+from rostra.consensus.storage.snapshots import SnapshotStore
+from rostra.consensus.storage.storage import StorageFull, Store
+from rostra.consensus.storage.storage_thread import StorageThread
+from rostra.errors import Busy, NoLeader, NotLeader, NotReady, Timeout, UnknownOutcome
+
+__all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
+
+log = logging.getLogger("rostra.consensus")
+
+PROMPT_COMMITS_S: Final = 1.0
+"""For this long after a server has forwarded a proposal, it gets entries and commit indexes without delay: it answers its client only when
+its own log shows the commit."""
+
+
+class Consensus:
+    """One server of a replicated log (implements ``Engine``). Any task of the same event loop may call any method except ``run``."""
+
+    def __init__(
+        self,
+        *,
+        node_id: str,
+        store: Store,
+        snapshots: SnapshotStore,
+        timing: Timing,
+        transport: Transport | None = None,
+        options: Options | None = None,
+        limits: Limits | None = None,
+        random: Random | None = None,
+        clock: Callable[[], float] = lambda: time.clock_gettime(time.CLOCK_BOOTTIME),
+        wall_ns: Callable[[], int] = time.time_ns,
+    ) -> None:
+        self._store = store
+        self._transport = transport or NoTransport()
+        self._limits = limits or Limits()
+        self._clock = clock
+        self._wall_ns = wall_ns
+        self.core = Core(
+            recovered=store.recover(),
+            node_id=node_id,
+            reader=store,
+            timing=timing,
+            random=random or Random(),
+            now=clock(),
+            options=options,
+        )
+        self._thread: StorageThread | None = None
+        self._tasks: asyncio.TaskGroup | None = None
+        self._waiter: asyncio.Future[None] | None = None
+        self._woken = True
+        self._timer: asyncio.TimerHandle | None = None
+        self._failure: BaseException | None = None
+        self._stopped = False
+
+        self._inbox: list[Message] = []
+        self._completed = 0
+        self._full: StorageFull | None = None
+        self._proposer = Proposer(self.core, self._limits)
+        self._reads = ReadBatches(self._limits.max_pending_reads)
+
+        self.state_machines = StateMachines(self, self._transport, store, snapshots, self._limits, clock)
+        self._elections = Elections()
+        self._leadership = Watched(self._leadership_now())
+        self._last_leadership: object = None
+        self._forwarded_at: dict[str, float] = {}
+        """When each server last forwarded a proposal here, by node ID."""
+        self.dropped_messages = 0
+        self._contradiction = ""
+
+    # -- start and stop ----------------------------------------------------------------------------------------------
+
+    async def run(self) -> None:
+        """Serves until cancelled. Raises ``StorageFailed`` if the disk fails: the process must then end."""
+        assert self._tasks is None
+        if self._store.blocks:
+            self._thread = self._start_thread(asyncio.get_running_loop())
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                self._tasks = tasks
+                while True:
+                    await self._wait()
+                    self._turn()
+        except BaseExceptionGroup:
+            if self._failure is not None:
+                raise self._failure from None
+            raise
+        finally:
+            self._stop()
+
+    def _start_thread(self, loop: asyncio.AbstractEventLoop) -> StorageThread:
+        def hand_over(call: Callable[..., None], *values: object) -> None:
+            try:
+                loop.call_soon_threadsafe(call, *values)
+            except RuntimeError:
+                log.debug("write completed after the loop had closed")
+
+        thread = StorageThread(
+            self._store,
+            on_completed=lambda number, seconds: hand_over(self._on_completed, number, seconds),
+            on_full=lambda error: hand_over(self._on_full, error),
+            on_failed=lambda error: hand_over(self._on_failed, error),
+        )
+        thread.start()
+        return thread
+
+    def _stop(self) -> None:
+        self._stopped = True
+        if self._timer is not None:
+            self._timer.cancel()
+        self._proposer.give_up()
+        self._reads.give_up()
+        self.state_machines.close()
+        if self._thread is None or self._thread.stop(timeout_s=5.0):
+            self._store.close()
+
+    def _on_completed(self, number: int, seconds: float) -> None:
+        self._completed = max(self._completed, number)
+        RAFT.observe("raft.leader.dispatchLog" if self.core.role is Role.LEADER else "raft.rpc.appendEntries.storeLogs", seconds)
+        self.wake()
+
+    def _on_full(self, error: StorageFull | None) -> None:
+        self._full = error
+        self.core.cannot_write = error is not None
+        self.state_machines.check_now()
+        if error is None:
+            log.info("disk has room again")
+        else:
+            log.error("disk full: nothing is acknowledged until there is room", extra={"error": str(error)})
+        self.wake()
+
+    def _on_failed(self, error: BaseException) -> None:
+        self._failure = error
+        self.wake()
+
+    # -- turns -------------------------------------------------------------------------------------------------------
+
+    def wake(self) -> None:
+        """Starts another turn, since there is something to do."""
+        self._woken = True
+        if self._waiter is not None and not self._waiter.done():
+            self._waiter.set_result(None)
+
+    async def _wait(self) -> None:
+        loop = asyncio.get_running_loop()
+        self._arm_timer(loop)
+        if self._woken:
+            await asyncio.sleep(0)  # lets every task that can run add its input to this turn
+        else:
+            self._waiter = loop.create_future()
+            await self._waiter
+            self._waiter = None
+        self._woken = False
+        if self._failure is not None:
+            raise self._failure
+
+    def _arm_timer(self, loop: asyncio.AbstractEventLoop) -> None:
+        deadline = min(self.core.deadline, self.state_machines.deadline, self._gathers_until() if self._proposer.is_waiting else math.inf)
+        if deadline == math.inf:
+            return
+        when = loop.time() + max(0.0, deadline - self._clock())
+        if self._timer is None or self._timer.when() > when + 0.0005:
+            if self._timer is not None:
+                self._timer.cancel()
+            self._timer = loop.call_at(when, self._on_timer)
+
+    def _gathers_until(self) -> float:
+        return self._proposer.gathers_until(0.0 if self._thread is None else self._thread.sync_s)
+
+    def _on_timer(self) -> None:
+        self._timer = None
+        self.wake()
+
+    def _turn(self) -> None:
+        now = self._clock()
+        core = self.core
+        if self._inbox:
+            inbox, self._inbox = self._inbox, []
+            began = time.perf_counter()
+            for message in inbox:
+                try:
+                    core.step(message, now)
+                except Contradiction as error:
+                    self._report_contradiction(message, str(error))
+                ended = time.perf_counter()
+                observe_step(message, ended - began)
+                began = ended
+        if self._completed:
+            number, self._completed = self._completed, 0
+            core.persisted(number, now)
+        if now >= self._gathers_until():
+            self._proposer.append_all(self._wall_ns(), now)
+        self._reads.ask(core, self._clock)
+        if now >= core.heartbeat_at:
+            HEARTBEAT_DELAY.observe(now - core.heartbeat_at)
+        core.tick(now)
+        self.state_machines.do_duties(now)
+        while (ready := core.ready(now)) is not None:
+            self._perform(ready, now)
+            if self._thread is not None and not ready.again:
+                break
+
+    def _report_contradiction(self, message: Message, text: str) -> None:
+        self.dropped_messages += 1
+        if text != self._contradiction:  # a server may repeat it with every heartbeat
+            self._contradiction = text
+            log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
+
+    def _perform(self, ready: Ready, now: float) -> None:
+        if ready.messages:
+            self._send(ready.messages)
+        if ready.write is not None:
+            self._write(ready.write, now)
+        for peer, meta in ready.snapshots:
+            self.state_machines.send_snapshot(peer, meta)
+        for event in ready.events:
+            self._elections.record(event, now)
+            self._log(event)
+        self._proposer.settle(now)
+        self._update_leadership()
+        self._reads.answer(ready.reads)
+        self.state_machines.wake()
+
+    def _write(self, write: Write, now: float) -> None:
+        if self._thread is not None:
+            self._thread.submit(write)
+        else:
+            self._store.perform([write])
+            self.core.persisted(write.number, now)
+            if write.snapshot is not None or self.state_machines.is_snapshot_due:
+                self.wake()  # as the storage thread does after each write
+
+    def _send(self, batch: Sequence[Message]) -> None:
+        by_peer: dict[PeerId, list[Message]] = {}
+        for message in batch:
+            by_peer.setdefault(message.to, []).append(message)
+        now = self._clock()
+        self._forwarded_at = forwarders = {node_id: at for node_id, at in self._forwarded_at.items() if now < at + PROMPT_COMMITS_S}
+        last_index, has_entries = self.core.log.last_index, any(isinstance(each, AppendRequest) and each.entries for each in batch)
+        needed = self.core.needed_to_commit(forwarders) if has_entries else ()
+        for peer, messages in by_peer.items():
+            can_wait = peer.node_id not in forwarders and all(
+                isinstance(each, AppendRequest)
+                and (each.is_notice or (peer not in needed and each.entries and each.entries[-1].index == last_index))
+                for each in messages
+            )
+            self._transport.send(peer, messages, can_wait=can_wait)
+
+    def _log(self, event: Event) -> None:
+        count_event(event)
+        report.log_event(log, event, self.core.configuration)
+
+    # -- messages ----------------------------------------------------------------------------------------------------
+
+    def deliver(self, batch: Iterable[Message]) -> None:
+        """Takes messages from other servers, in order. Drops those that are more than ``max_inbox``."""
+        later = [message for message in batch if not self._finish_at_once(message)]
+        if not later:
+            return
+        self._inbox.extend(later)
+        if len(self._inbox) > self._limits.max_inbox:
+            self.dropped_messages += len(self._inbox) - self._limits.max_inbox
+            del self._inbox[self._limits.max_inbox :]
+        self.wake()
+
+    def _finish_at_once(self, message: Message) -> bool:
+        """Handles a message about a read index if it needs no turn. A turn would take longer than the read itself."""
+        if isinstance(message, ReadIndexQuery):
+            reply = self.core.reply_at_once(message, self._clock())
+            if reply is not None:
+                self._transport.send(reply.to, (reply,))
+            return reply is not None
+        if isinstance(message, ReadIndexReply):
+            result = self.core.result_at_once(message)
+            if result is not None:
+                self._reads.answer((result,))
+            return result is not None
+        return False
+
+    def unreachable(self, peer: PeerId) -> None:
+        """The connection to a peer broke: messages in flight count as lost."""
+        self.core.unreachable(peer)
+
+    # -- proposals ---------------------------------------------------------------------------------------------------
+
+    async def propose(
+        self,
+        commands: Sequence[bytes],
+        *,
+        only_in_term: int = 0,
+        level: int = 1,
+        forwarded_by: str = "",
+        timeout_s: float = HOLD_S,
+    ) -> list[Outcome]:
+        """Commits commands in order. Returns for each its place in the log, or a definite error, or ``UnknownOutcome``.
+
+        Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done. A follower forwards
+        the commands to the leader, once. ``only_in_term``: refuses the commands in any other term, for work that only the leader of that
+        term may do. ``level``: the level of the commands (docs/design/versions.md); ``Unsupported`` until every server understands it.
+        """
+        future = self.propose_if_leader(commands, only_in_term=only_in_term, level=level, forwarded_by=forwarded_by)
+        if future is None:
+            return await self._forward(commands, only_in_term, level, forwarded_by, timeout_s)
+        try:
+            async with asyncio.timeout(timeout_s):
+                return await future
+        except TimeoutError:
+            return [UnknownOutcome(f"not decided within {timeout_s:g} s") for _ in commands]
+
+    def propose_if_leader(
+        self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
+    ) -> asyncio.Future[list[Outcome]] | None:
+        """Non-blocking ``propose``. Returns None if this server is not the leader. The caller enforces the timeout."""
+        self._require_service()
+        size = self._proposer.check(commands)
+        if self.core.role is not Role.LEADER:
+            return None
+        future = self._proposer.add(commands, size, only_in_term, level)
+        if forwarded_by:
+            self._forwarded_at[forwarded_by] = self._clock()
+        self.wake()
+        return future
+
+    def commit_at_once(self, commands: Sequence[bytes], level: int, applied_index: int, applied_term: int) -> Sequence[CommittedEntry]:
+        """Implements ``NearLog``, for the only member of a cluster with its log in memory."""
+        core, log, near = self.core, self.core.log, self.state_machines.near
+        if self._thread is not None or near is None or level > core.configuration.level:
+            return ()
+        if (log.last_index, log.last_term) != (applied_index, applied_term):
+            return ()
+        began = self._clock()
+        entries = core.commit_alone(commands, self._wall_ns())
+        if not entries:
+            return ()
+        self._store.perform([Write(0, entries=entries)])
+        near.skip(log.last_index)
+        self.state_machines.wake()
+        if self.state_machines.is_snapshot_due:
+            self.wake()
+        self._proposer.committed_at_once(len(entries), self._clock() - began)
+        return committed(entries)
+
+    def deliver_by(self, take: TakeEntries) -> None:
+        """Implements ``NearLog``."""
+        if self.state_machines.near is not None:
+            self.state_machines.near.take = take
+
+    def _require_service(self) -> None:
+        if self._stopped:
+            raise NotReady("this server is stopping")
+        if self._full is not None:
+            raise Busy(str(self._full), retry_after_s=1.0)
+
+    async def _forward(
+        self, commands: Sequence[bytes], only_in_term: int, level: int, forwarded_by: str, timeout_s: float
+    ) -> list[Outcome]:
+        leader = self.core.leader
+        if leader is None:
+            raise NoLeader()
+        if forwarded_by:
+            raise NotLeader(leader.node_id)
+        return await self._transport.forward(leader, commands, only_in_term, level, timeout_s)
+
+    # -- reads -------------------------------------------------------------------------------------------------------
+
+    def read_at_once(self, mode: ReadMode) -> int:
+        """The result of ``read_index`` if it is known without waiting; otherwise 0."""
+        return 0 if self._stopped else self.core.read_at_once(mode, self._clock())
+
+    def fresh_index(self, *, by_quorum: bool) -> int:
+        """Implements ``NearLog``."""
+        return self.read_at_once(ReadMode.QUORUM if by_quorum else ReadMode.LEASE)
+
+    async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
+        """Returns an index that is not lower than that of any write acknowledged before this call. A state machine that has applied it
+        gives linearizable reads. Repeats the request if an answer is lost: a later index is as good. Raises ``NoLeader`` if there is
+        no leader within ``timeout_s``."""
+        clock = asyncio.get_running_loop().time
+        until = clock() + timeout_s
+        while (left := until - clock()) > 0 and not self._stopped:
+            batch = self.join_read(mode)
+            try:
+                async with asyncio.timeout(min(left, self.read_attempt_s)):
+                    index = await asyncio.shield(batch)
+            except TimeoutError:
+                self.forget_read(batch)
+                index = 0
+            except asyncio.CancelledError:
+                self.forget_read(batch)
+                raise
+            if index:
+                return index
+            await self._leadership.wait_for_change(min(until - clock(), self.core.timing.heartbeat_interval_s))
+        raise NoLeader()
+
+    def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
+        """One non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers share the
+        future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
+        if self._stopped:
+            raise NoLeader()
+        if mode is ReadMode.LEASE and (index := self.core.read_at_once(mode, self._clock())):
+            known = asyncio.get_running_loop().create_future()
+            known.set_result(index)
+            return known
+        if (asked := self._reads.ask_leader(self.core, mode)) is not None:
+            batch, query = asked
+            self._transport.send(query.to, (query,))
+            return batch
+        batch = self._reads.join(mode)
+        self.wake()
+        return batch
+
+    def forget_read(self, batch: asyncio.Future[int]) -> None:
+        """Ends an attempt whose answer may be lost: all its callers get 0."""
+        self._reads.forget(self.core, batch)
+
+    @property
+    def read_attempt_s(self) -> float:
+        """An attempt without an answer for this long counts as lost."""
+        return self.core.timing.heartbeat_timeout_s * 2
+
+    # -- leadership and membership -----------------------------------------------------------------------------------
+
+    def _leadership_now(self) -> Leadership:
+        core = self.core
+        member = None if core.leader is None else core.configuration.by_id.get(core.leader)
+        return Leadership(
+            term=core.term,
+            leader=core.leader,
+            leader_name=report.name_of(core.leader, core.configuration),
+            leader_address="" if member is None else member.address,
+            is_leader=core.term_confirmed,
+        )
+
+    def _update_leadership(self) -> None:
+        core = self.core
+        seen = core.term, core.leader, core.term_confirmed, core.configuration
+        if seen != self._last_leadership:
+            self._last_leadership = seen
+            if core.leader not in (None, self._leadership.value.leader):
+                self._transport.leader_changed(core.leader)
+            self._leadership.set(self._leadership_now())
+
+    @property
+    def view(self) -> View:
+        """As ``Engine.view``."""
+        return self.core
+
+    @property
+    def command_level(self) -> int:
+        """As ``Engine.command_level``."""
+        return self.core.options.command_level
+
+    @property
+    def state(self) -> str:
+        """As ``Engine.state``."""
+        return report.state_of(self.core)
+
+    @property
+    def leadership(self) -> Leadership:
+        """The current leader."""
+        return self._leadership.value
+
+    def watch_leadership(self) -> AsyncIterator[Leadership]:
+        """The current leader, then each new one. A slow reader may miss changes in between, but never the last one."""
+        return self._leadership.changes()
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether a leader is known, so that requests can be answered."""
+        return self._leadership.value.leader is not None
+
+    @property
+    def last_contact_s(self) -> float:
+        """Seconds since the last message from the leader: 0 on the leader, infinity if there was none."""
+        return 0.0 if self.core.role is Role.LEADER else self._clock() - self.core.leader_contact_at
+
+    def contact_ages_s(self) -> dict[PeerId, float]:
+        """On the leader: seconds since the last answer of each peer."""
+        now = self._clock()
+        return {peer: max(0.0, now - progress.contact_at) for peer, progress in self.core.progress.items()}
+
+    def quorum_contact_s(self) -> float | None:
+        """On the leader of several voters: seconds since a quorum last answered. None on other servers."""
+        if self.core.role is not Role.LEADER or len(self.core.configuration.voters) < 2:
+            return None
+        return max(0.0, self._clock() - self.core.quorum_contact_at())
+
+    def oldest_entry_age_s(self) -> float:
+        """On the leader: seconds since the oldest entry of the log was written. 0 before the first snapshot has replaced older entries."""
+        oldest_ns = self.core.log.base_time_ns
+        if self.core.role is not Role.LEADER or not oldest_ns:
+            return 0.0
+        return max(0.0, (self._wall_ns() - oldest_ns) / 1e9)
+
+    @property
+    def applied_index(self) -> int:
+        """As ``StateMachines.applied_index``."""
+        return self.state_machines.applied_index
+
+    def bootstrap(self, *, members: Sequence[Member] = (), node_name: str = "", address: str = "") -> str:
+        """Starts a new cluster on an empty store, with ``members`` or with this server alone. Returns the cluster ID."""
+        if not members:
+            members = (Member(self.core.id, Suffrage.VOTER, node_name, address),)
+        return self.bootstrap_as(Configuration(str(uuid.uuid4()), tuple(sorted(members, key=lambda member: member.id))))
+
+    def bootstrap_as(self, configuration: Configuration, common_level: int = 0) -> str:
+        """Writes an agreed first configuration, as ``Core.bootstrap``. It must be the same on every server that it names."""
+        self.core.bootstrap(configuration, common_level)
+        self.wake()
+        return configuration.cluster_id
+
+    async def change_membership(self, action: ChangeAction, member: Member, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
+        """Makes one single-server change, and returns its index when it is committed. Raises ``UnknownOutcome`` after ``timeout_s``."""
+        index = self.core.change_membership(action, member, self._wall_ns(), self._clock(), only_at_index=only_at_index)
+        future = self._proposer.follow(index, self._clock())
+        self.wake()
+        if index <= self.core.commit_index:
+            return index
+        try:
+            async with asyncio.timeout(timeout_s):
+                (outcome,) = await future
+        except TimeoutError:
+            raise UnknownOutcome(f"the membership change was not decided within {timeout_s:g} s") from None
+        if isinstance(outcome, Committed):
+            return index
+        raise outcome
+
+    async def transfer_leadership(self, to: PeerId | None = None, *, timeout_s: float = HOLD_S) -> Leadership:
+        """Transfers leadership. Returns when another server leads. Raises ``Timeout`` if the transfer fails."""
+        term = self.core.term
+        self.core.transfer(to, self._clock())
+        self.wake()
+        try:
+            async with asyncio.timeout(timeout_s):
+                async for leadership in self.watch_leadership():
+                    if leadership.term > term and leadership.leader is not None:
+                        return leadership
+                    if self.core.role is Role.LEADER and self.core.term == term and self.core.transfer_target is None:
+                        break
+        except TimeoutError:
+            pass
+        raise Timeout("leadership was not taken over in time")
+
+    def stats(self) -> dict[str, str]:
+        """The ``raft`` block of ``rostra info``."""
+        return report.stats_of(self.core, self.applied_index, self._clock()) | ({} if self._full is None else {"disk_full": "true"})
+
+    def spawn(self, work: Coroutine[object, object, None], name: str) -> None:
+        """Runs ``work`` in a task that ends with ``run``."""
+        assert self._tasks is not None
+        self._tasks.create_task(work, name=name)

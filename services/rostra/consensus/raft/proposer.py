@@ -1,0 +1,172 @@
+"""Takes proposals from callers: limits them, appends all proposals of a turn to the log at once, and answers each when it is decided."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.service.proposals import Batch, Outcome, PendingProposals
+from rostra.errors import BadRequest, Busy, NotLeader, NotReady, RostraError
+
+GATHER_PART: Final = 0.5
+"""The leader waits for further proposals for at most this part of the duration of a sync."""
+GATHER_S: Final = 0.002
+"""Upper limit of that wait."""
+
+
+class _Waiting(Struct):
+    commands: Sequence[bytes]
+    size: int
+    only_in_term: int
+    level: int
+    future: asyncio.Future[list[Outcome]]
+
+
+class Proposer:
+    """Passes proposals from the callers of ``Consensus.propose`` to the core."""
+
+    def __init__(self, core: Core, limits: Limits) -> None:
+        self._core = core
+        self._limits = limits
+        self._waiting: list[_Waiting] = []
+        self._waiting_count = 0
+        self._waiting_size = 0
+        self._answered_count = 0
+        self._answered_at = -math.inf
+        self._pending = PendingProposals()
+        self._seen_commit = core.commit_index
+        self._seen_term = 0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether there are proposals to append to the log."""
+        return bool(self._waiting)
+
+    @property
+    def queued(self) -> int:
+        """The number of proposals that are not decided yet."""
+        return self._waiting_count + self._pending.count
+
+    def check(self, commands: Sequence[bytes]) -> int:
+        """Returns the size of the commands. Raises ``BadRequest`` if one is too large, and ``Busy`` if too many are waiting."""
+        lengths = [len(command) for command in commands]
+        if not lengths or max(lengths) > self._limits.max_command_bytes:
+            raise BadRequest(f"a command may have at most {self._limits.max_command_bytes} bytes", field="data")
+        size = sum(lengths)
+        if self.queued + len(lengths) > self._limits.max_pending_proposals:
+            raise Busy("too many proposals are waiting")
+        if self._pending.size + self._waiting_size + size > self._limits.max_pending_bytes:
+            raise Busy("too many bytes of proposals are waiting")
+        return size
+
+    def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int = 1) -> asyncio.Future[list[Outcome]]:
+        """Adds the commands to the next turn."""
+        future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
+        self._waiting.append(_Waiting(commands, size, only_in_term, level, future))
+        self._waiting_count += len(commands)
+        self._waiting_size += size
+        return future
+
+    def follow(self, index: int, now: float) -> asyncio.Future[list[Outcome]]:
+        """Waits for the outcome of one entry that is already in the log."""
+        future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
+        self._pending.add(Batch(index, 1, self._core.term, 0, future, now))
+        return future
+
+    def gathers_until(self, sync_s: float) -> float:
+        """When the waiting proposals are to be appended to the log. Minus infinity means now.
+
+        Callers that were just answered are likely to propose again at once, so the leader waits a moment for all of them. Then one sync
+        serves all. Otherwise the first caller would start a sync for itself, and the others would wait for its end. The wait is short
+        compared with a sync, and a single caller never waits.
+        """
+        if self._waiting_count >= self._answered_count:
+            return -math.inf
+        return self._answered_at + min(sync_s * GATHER_PART, GATHER_S)
+
+    def append_all(self, wall_ns: int, now: float) -> None:
+        """Appends all waiting proposals to the log, in one batch."""
+        if not self._waiting:
+            return
+        waiting, self._waiting = self._waiting, []
+        self._waiting_count = self._waiting_size = self._answered_count = 0
+        core = self._core
+        accepted: list[_Waiting] = []
+        for one in waiting:
+            if one.only_in_term and one.only_in_term != core.term:
+                _fail(one.future, NotLeader("" if core.leader is None else core.leader.node_id))
+            elif not one.future.done() and self._is_understood(one, wall_ns, now):
+                accepted.append(one)
+        if not accepted:
+            return
+        try:
+            first = core.propose([command for one in accepted for command in one.commands], wall_ns)
+        except RostraError as error:
+            for one in accepted:
+                _fail(one.future, error)
+            return
+        for one in accepted:
+            self._pending.add(Batch(first, len(one.commands), core.term, one.size, one.future, now))
+            first += len(one.commands)
+        count = sum([len(one.commands) for one in accepted])
+        RAFT.count("raft.apply", count)
+        RAFT.set("raft.leader.dispatchNumLogs", count)
+
+    def _is_understood(self, one: _Waiting, wall_ns: int, now: float) -> bool:
+        """Whether every server can apply the commands. If not, they are refused."""
+        if one.level <= self._core.configuration.level:
+            return True
+        try:
+            self._core.require_level(one.level, wall_ns, now)
+        except RostraError as error:
+            _fail(one.future, error)
+            return False
+        return True
+
+    def settle(self, now: float) -> None:
+        """Answers the proposals that the current commit index decides."""
+        core, before = self._core, self._pending.count
+        is_leader = core.role is Role.LEADER
+        if not is_leader or core.term != self._seen_term:
+            self._pending.leadership_lost()
+            self._seen_term = core.term
+        if core.commit_index != self._seen_commit:
+            RAFT.set("raft.commitNumLogs", core.commit_index - self._seen_commit)
+            self._seen_commit = core.commit_index
+            if is_leader:
+                oldest = self._pending.oldest_appended_at
+                self._pending.committed_while_leading(core.commit_index)
+                if oldest is not None and self._pending.count < before:
+                    RAFT.observe("raft.commitTime", now - oldest)
+            if self._pending.has_former:
+                self._pending.committed(core.commit_index, core.log.term)
+        if self._pending.count < before:
+            self._answered_count += before - self._pending.count
+            self._answered_at = now
+
+    def committed_at_once(self, count: int, took_s: float) -> None:
+        """Takes note of commands that were committed without passing through here."""
+        self._seen_commit = self._core.commit_index
+        RAFT.count("raft.apply", count)
+        RAFT.set("raft.leader.dispatchNumLogs", count)
+        RAFT.set("raft.commitNumLogs", count)
+        RAFT.observe("raft.commitTime", took_s)
+
+    def give_up(self) -> None:
+        """The server stops: refuses or gives up all proposals."""
+        for waiting in self._waiting:
+            _fail(waiting.future, NotReady("this server is stopping"))
+        self._waiting.clear()
+        self._pending.give_up()
+
+
+def _fail(future: asyncio.Future[list[Outcome]], error: RostraError) -> None:
+    if not future.done():
+        future.set_exception(error)

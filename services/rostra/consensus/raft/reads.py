@@ -1,0 +1,83 @@
+"""Readers that wait for a read index. All readers of one turn share one request to the core."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+from collections.abc import Callable, Iterable
+
+from rostra.consensus.core.messages import ReadIndexQuery
+from rostra.consensus.core.model import ReadMode, ReadResult
+from rostra.consensus.core.raft import Core
+from rostra.consensus.service.metrics import RAFT
+from rostra.errors import Busy
+
+
+class ReadBatches:
+    """One open batch for each mode. Closed batches wait for the answer of the core."""
+
+    def __init__(self, max_pending: int) -> None:
+        self._max_pending = max_pending
+        self._filling: dict[ReadMode, asyncio.Future[int]] = {}
+        self._asked: dict[int, asyncio.Future[int]] = {}
+        self._count = secrets.randbits(48)
+        """Number of the last question. Another one after each restart, so that no late reply to an old question answers a new one."""
+
+    def join(self, mode: ReadMode) -> asyncio.Future[int]:
+        """The batch of the next turn. Its result is 0 if there is no answer. Other callers share the future: do not cancel it."""
+        future = self._filling.get(mode)
+        if future is None:
+            if len(self._asked) >= self._max_pending:
+                raise Busy("too many reads are waiting")
+            future = self._filling[mode] = asyncio.get_running_loop().create_future()
+        return future
+
+    def ask_leader(self, core: Core, mode: ReadMode) -> tuple[asyncio.Future[int], ReadIndexQuery] | None:
+        """On a follower, a batch of its own, and the message that the caller must send for it. Saves the turn that ``join`` needs. None if
+        this server must answer, or if other readers wait for the next turn already."""
+        if mode in self._filling or len(self._asked) >= self._max_pending:
+            return None
+        query = core.query_leader(self._count + 1, mode)
+        if query is None:
+            return None
+        self._count += 1
+        future = self._asked[self._count] = asyncio.get_running_loop().create_future()
+        return future, query
+
+    def ask(self, core: Core, clock: Callable[[], float]) -> None:
+        """Closes the batches, then reads the clock, then asks the core for its commit index. This order matters (docs/architecture.md,
+        "A read")."""
+        if not self._filling:
+            return
+        closed, self._filling = self._filling, {}
+        now = clock()
+        for mode, future in closed.items():
+            self._count += 1
+            self._asked[self._count] = future
+            core.read_index(self._count, mode, now)
+            if mode is ReadMode.QUORUM:
+                RAFT.count("raft.verify_leader")
+
+    def answer(self, results: Iterable[ReadResult]) -> None:
+        """Passes the answers of the core to the readers."""
+        for result in results:
+            future = self._asked.pop(result.context, None)
+            if future is not None and not future.done():
+                future.set_result(result.index)
+
+    def forget(self, core: Core, future: asyncio.Future[int]) -> None:
+        """Ends a batch whose answer may be lost. All readers of the batch get 0 and ask again; a later index is as good."""
+        for context, asked in list(self._asked.items()):
+            if asked is future:
+                del self._asked[context]
+                core.forget_read(context)
+                if not future.done():
+                    future.set_result(0)
+
+    def give_up(self) -> None:
+        """The server stops: all readers get 0."""
+        for future in [*self._filling.values(), *self._asked.values()]:
+            if not future.done():
+                future.set_result(0)
+        self._filling.clear()
+        self._asked.clear()

@@ -1,0 +1,204 @@
+"""The consensus role: store, driver and ConsensusService as one object."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import random
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.identity import Identity
+from rostra.common.model.servers import server_address
+from rostra.common.rpc.channels import Connector
+from rostra.common.telemetry.metrics import expose_stats
+from rostra.consensus.core.ready import Options
+from rostra.consensus.core.timing import Timing
+from rostra.consensus.peers.peers import AddressBook, Peers
+from rostra.consensus.raft.bootstrap import Bootstrapper, Promises
+from rostra.consensus.raft.driver import Consensus, Limits
+from rostra.consensus.raft.membership import RaftMembership
+from rostra.consensus.raft.servers import MemberWatch, Servers
+from rostra.consensus.raft.servicer import RaftServicer
+from rostra.consensus.service.metrics import RAFT, Replication
+from rostra.consensus.service.proposals import CheckCommand, accept_any
+from rostra.consensus.service.servicer import ConsensusServicer
+from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck
+from rostra.consensus.storage.disk_store import DiskStore
+from rostra.consensus.storage.later_start import begin_at
+from rostra.consensus.storage.recovery import FILE, recover_from_file
+from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
+from rostra.consensus.storage.storage import MemoryStore, Store
+from rostra.errors import Conflict
+
+log = logging.getLogger("rostra.consensus")
+
+CONTACT_S: Final = 0.5
+DUPLICATE_ID_LIMIT_S: Final = 10.0
+"""Another server may have this node's ID for this long: gossip may still show this node under its previous name."""
+
+
+class ConsensusSettings(Struct, frozen=True):
+    """- ``folder``: holds the log and the snapshots. None keeps them in memory.
+    - ``expect``: the number of servers with which an empty store starts a cluster. 1: at once, with this server alone. 0: never; the server
+      waits until a cluster adds it.
+    - ``first_index``: where the log of a cluster begins that this server starts alone.
+    - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
+    - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
+      are committed, nothing can remove them from the log.
+    """
+
+    timing: Timing
+    folder: Path | None = None
+    expect: int = 1
+    first_index: int = 1
+    server_address: str = ""
+    snapshot_threshold: int = 16_384
+    snapshot_interval_s: float = 30.0
+    trailing_logs: int = 10_240
+    primary_grace_s: float = 2.0
+    check_command: CheckCommand = accept_any
+
+
+class ConsensusRole:
+    """One server of the replicated log."""
+
+    name = "consensus"
+
+    def __init__(
+        self, identity: Identity, settings: ConsensusSettings, gossip: MemberWatch, connector: Connector, rng: random.Random
+    ) -> None:
+        self._identity = identity
+        self._settings = settings
+        self._check = StoreCheck(settings.folder) if settings.folder is not None else None
+        if self._check is not None:
+            self._check.before_start()
+        store, snapshots = _open(settings.folder, identity.id)
+        if settings.first_index > 1 and settings.expect == 1:
+            begin_at(settings.first_index, store, snapshots, node_id=identity.id, node_name=identity.name, address=settings.server_address)
+        book = AddressBook(lambda: self.consensus.core.configuration)
+        self._peers = Peers(identity, book, lambda: self.consensus.core.id, connector, rng)
+        self.consensus = Consensus(
+            node_id=identity.id,
+            store=store,
+            snapshots=snapshots,
+            timing=settings.timing,
+            transport=self._peers,
+            options=Options(trailing_logs=settings.trailing_logs),
+            limits=Limits(
+                snapshot_threshold=settings.snapshot_threshold,
+                snapshot_interval_s=settings.snapshot_interval_s,
+                primary_grace_s=settings.primary_grace_s,
+            ),
+            random=rng,
+        )
+        self._peers.cluster_id = lambda: self.consensus.core.cluster_id
+        self._peers.unreachable = self.consensus.unreachable
+        self._servers = Servers(gossip, identity, book, rng)
+        self._peers.by_gossip = self._servers.node_ids
+        self.ticket_check = self._peers.ticket_check
+        promises = Promises(self.consensus, settings.folder, settings.expect)
+        self._bootstrapper = Bootstrapper(
+            consensus=self.consensus,
+            promises=promises,
+            peers=self._peers,
+            expect=settings.expect,
+            own_address=settings.server_address,
+            servers=self._servers,
+            rng=rng,
+        )
+        membership = RaftMembership(self.consensus, self._peers)
+        self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
+        self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
+
+    @property
+    def ready(self) -> bool:
+        """Whether a leader is known."""
+        return self.consensus.is_ready
+
+    async def start(self) -> None:
+        """Starts a new cluster if the store is empty and this server is to start one alone."""
+        if self._settings.expect == 1 and not self.consensus.core.cluster_id:
+            cluster_id = self.consensus.bootstrap(node_name=self._identity.name, address=self._settings.server_address)
+            log.info("cluster bootstrapped", extra={"cluster": cluster_id})
+
+    async def run(self) -> None:
+        hide = expose_stats(self.name, self.stats)
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._report_leaders(), name="consensus: report leaders")
+                group.create_task(self._watch_contact(), name="consensus: contact with a quorum")
+                group.create_task(self._peers.run(), name="consensus: peers")
+                group.create_task(self._servers.run(), name="consensus: servers")
+                group.create_task(self._watch_for_duplicate_id(), name="consensus: other processes of this node")
+                if self._settings.expect > 1:
+                    group.create_task(self._bootstrapper.run(), name="consensus: bootstrap")
+                if self._check is not None:
+                    group.create_task(self._check.verdict(), name="consensus: check of the log")
+                await self.consensus.run()
+        finally:
+            if self._check is not None:
+                self._check.stop()
+            hide()
+
+    async def stop(self) -> None:
+        """Does nothing: the store closes when ``run`` ends."""
+
+    async def _watch_contact(self) -> None:
+        """Supplies Consul's metrics about replication and about the last contact with a quorum."""
+        consensus, core = self.consensus, self.consensus.core
+        RAFT.watch("raft.applied_index", lambda: float(consensus.applied_index))
+        RAFT.watch("raft.last_index", lambda: float(core.log.last_index))
+        RAFT.watch("raft.peers", lambda: float(len(core.configuration.members)))
+        RAFT.watch("raft.leader.oldestLogAge", lambda: consensus.oldest_entry_age_s() * 1000)
+        RAFT.watch("server.isLeader", lambda: float(core.term_confirmed))
+        replication = Replication()
+        while True:
+            await asyncio.sleep(CONTACT_S)
+            replication.record(core.progress)
+            age_s = consensus.quorum_contact_s()
+            if age_s is not None:
+                RAFT.observe("raft.leader.lastContact", age_s)
+
+    async def _watch_for_duplicate_id(self) -> None:
+        """Raises ``Conflict`` if this server runs on a copy of another server's data folder. Only gossip shows this. The original is the
+        server whose address is in the Raft configuration; the other one must end."""
+        since = math.inf
+        while True:
+            await asyncio.sleep(CONTACT_S)
+            now, duplicate = asyncio.get_running_loop().time(), self._servers.duplicate()
+            member = self.consensus.core.configuration.by_id.get(self.consensus.core.id)
+            if duplicate is None or (member is not None and member.address == self._settings.server_address):
+                since = math.inf
+                continue
+            since = min(since, now)
+            if now - since > DUPLICATE_ID_LIMIT_S:
+                raise Conflict(
+                    f"server {duplicate.name} at {server_address(duplicate)} has the ID of this node, {self._identity.id}: one of the two "
+                    "runs on a copy of the other's data folder. A new server must start with an empty folder"
+                )
+
+    async def _report_leaders(self) -> None:
+        """Logs each new leader, except this server: its own catalog logs that, when it has taken over the leader's work."""
+        elected = ""
+        async for leadership in self.consensus.watch_leadership():
+            if leadership.leader_name and leadership.leader_name != elected:
+                elected = leadership.leader_name
+                if elected != self._identity.name:
+                    log.info("New leader elected: %s", elected, extra={"term": leadership.term})
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {"raft": self.consensus.stats()}
+
+
+def _open(folder: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
+    if folder is None:
+        return MemoryStore(), MemorySnapshots()
+    store, snapshots = DiskStore(folder), FileSnapshots(folder / SNAPSHOTS)
+    for place in (folder.parent / "raft" / FILE, folder / FILE):  # the first is where Consul has it
+        recover_from_file(place, store, snapshots, node_id)
+    return store, snapshots

@@ -1,0 +1,86 @@
+"""The servers that gossip shows. Consensus needs their addresses, and the servers that wait for a bootstrap."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Final, Protocol
+
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberChange, MemberStatus
+from rostra.common.model.servers import is_server, server_address
+from rostra.common.role_clients.gossip import MemberEvent, Members
+from rostra.errors import RostraError
+
+RETRY_S: Final = (0.05, 0.5)
+
+
+class MemberWatch(Protocol):
+    """The part of the gossip client that is needed here."""
+
+    def watch_members(self, pool: str = "lan") -> AsyncIterator[MemberEvent]: ...
+
+
+class AddressKeeper(Protocol):
+    """Stores the addresses: ``peers.AddressBook``."""
+
+    def learn(self, node_id: str, addresses: Sequence[str]) -> None: ...
+
+
+class Servers:
+    """The alive servers of this datacenter. While gossip is not available: the servers that it showed last."""
+
+    def __init__(self, gossip: MemberWatch, identity: Identity, book: AddressKeeper, rng: random.Random) -> None:
+        self._gossip = gossip
+        self._identity = identity
+        self._book = book
+        self._rng = rng
+        self._alive: dict[str, Member] = {}
+
+    def expecting(self, expect: int) -> Mapping[str, tuple[str, str]]:
+        """The other servers that expect the same number of servers: node ID to name and HOST:PORT."""
+        return {
+            member.tags["id"]: (member.name, server_address(member))
+            for member in self._alive.values()
+            if member.tags.get("expect") == str(expect) and member.tags.get("id") != self._identity.id
+        }
+
+    def node_ids(self) -> Sequence[str]:
+        """The node IDs of the alive servers."""
+        return [member.tags["id"] for member in self._alive.values()]
+
+    def duplicate(self) -> Member | None:
+        """An alive server that has this node's ID but another name."""
+        own = self._identity
+        return next((member for member in self._alive.values() if member.tags["id"] == own.id and member.name != own.name), None)
+
+    async def run(self) -> None:
+        """Follows gossip until cancelled, also across restarts of gossip."""
+        while True:
+            try:
+                async for event in self._gossip.watch_members("lan"):
+                    self._take(event)
+            except RostraError:
+                pass  # gossip is not available: the last known servers stay
+            await asyncio.sleep(self._rng.uniform(*RETRY_S))
+
+    def _take(self, event: MemberEvent) -> None:
+        if isinstance(event, Members):
+            self._alive.clear()
+            for member in event.members:
+                self._follow(member)
+        elif isinstance(event, MemberChange):
+            self._follow(event.member)
+
+    def _follow(self, member: Member) -> None:
+        if not is_server(member.tags, self._identity.datacenter) or not member.tags.get("id"):
+            return
+        if member.status is MemberStatus.ALIVE:
+            self._alive[member.name] = member
+        else:
+            self._alive.pop(member.name, None)
+        node_id = member.tags["id"]
+        addresses = [server_address(each) for each in self._alive.values() if each.tags["id"] == node_id]
+        if addresses:
+            self._book.learn(node_id, addresses)

@@ -1,0 +1,156 @@
+"""RaftService: the messages, snapshots and bootstrap proposals of the other servers of the cluster."""
+
+from __future__ import annotations
+
+import logging
+import time
+import zlib
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Protocol
+
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.hello import check_hello, describe, make_hello
+from rostra.common.rpc.status import detail_from_error
+from rostra.consensus.core.configuration import Configuration
+from rostra.consensus.core.messages import AppendRequest
+from rostra.consensus.core.model import Entry, EntryKind, PeerId
+from rostra.consensus.peers.wire import check_count, message_from_proto
+from rostra.consensus.raft.driver import Consensus
+from rostra.consensus.service.convert import (
+    configuration_from_proto,
+    configuration_to_proto,
+    peer_from_proto,
+    peer_to_proto,
+    snapshot_meta_from_proto,
+)
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.service.proposals import CheckCommand, accept_any
+from rostra.errors import BadRequest, Conflict, RostraError
+from rostra.v1 import common_pb2, raft_pb2, raft_pb2_grpc
+
+log = logging.getLogger("rostra.consensus")
+
+
+class BootstrapPromises(Protocol):
+    """The promise of a server that belongs to no cluster yet: ``bootstrap.Promises``."""
+
+    def promise(self, configuration: Configuration | None, expect: int) -> tuple[Configuration | None, str]:
+        """Returns an earlier promise, and the reason for a refusal. An empty reason means that the promise is given. Without a
+        configuration it only returns the earlier promise."""
+        ...
+
+    def commit(self, configuration: Configuration, common_level: int) -> None:
+        """Writes the configuration that all servers have promised. Raises ``Conflict`` if this server promised another one."""
+        ...
+
+
+class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
+    """Refuses other clusters, other datacenters and messages for another store. The error names what did not match."""
+
+    def __init__(
+        self, consensus: Consensus, identity: Identity, bootstrap: BootstrapPromises, check_command: CheckCommand = accept_any
+    ) -> None:
+        self._consensus = consensus
+        self._identity = identity
+        self._bootstrap = bootstrap
+        self._check_command = check_command
+
+    async def Exchange(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.ExchangeResponse]:
+        peer = await self._welcome(request_iterator)
+        yield raft_pb2.ExchangeResponse(hello=self._hello())
+        own = self._consensus.core.id
+        async for request in request_iterator:
+            delivered = []
+            for each in request.batch.messages:
+                if peer_from_proto(each.receiver) != own:
+                    yield raft_pb2.ExchangeResponse(refusal=detail_from_error(_not_us(peer_from_proto(each.receiver), own, peer)))
+                    continue
+                message = message_from_proto(each)
+                if isinstance(message, AppendRequest):
+                    self._check_commands(message.entries)
+                delivered.append(message)
+            self._consensus.deliver(delivered)
+
+    async def InstallSnapshot(self, request_iterator: Any, context: Any) -> AsyncIterator[raft_pb2.InstallSnapshotResponse]:
+        peer = await self._welcome(request_iterator)
+        yield raft_pb2.InstallSnapshotResponse(hello=self._hello())
+        offer = (await anext(request_iterator, raft_pb2.InstallSnapshotRequest())).offer
+        check_count(offer.term)
+        if peer_from_proto(offer.receiver) != self._consensus.core.id:
+            raise _not_us(peer_from_proto(offer.receiver), self._consensus.core.id, peer)
+        meta = snapshot_meta_from_proto(offer.header)
+        began = time.monotonic()
+        writer = await self._consensus.state_machines.begin_snapshot(meta, offer.size_bytes)
+        finished = False
+        try:
+            yield raft_pb2.InstallSnapshotResponse(received_bytes=writer.offset)
+            async for request in request_iterator:
+                chunk = request.chunk
+                if chunk.offset != writer.offset or (chunk.data and zlib.crc32(chunk.data) != chunk.crc32):
+                    raise BadRequest(f"the snapshot chunk at offset {chunk.offset} is out of place or damaged", field="chunk")
+                if chunk.data:
+                    await self._consensus.state_machines.write_snapshot(writer, chunk.data)
+                if chunk.last:
+                    finished = True
+                    sender = peer_from_proto(offer.sender)
+                    await self._consensus.state_machines.install_snapshot(
+                        writer, meta, offer.term, sender, size=offer.size_bytes, checksum=offer.data_crc32
+                    )
+                    RAFT.observe("raft.rpc.installSnapshot", time.monotonic() - began)
+                    log.info("snapshot received", extra={"index": meta.index, "size_bytes": writer.offset, "from": peer})
+                    yield raft_pb2.InstallSnapshotResponse(installed_index=meta.index)
+                    return
+        finally:
+            if not finished:
+                writer.pause()
+
+    async def PromiseBootstrap(self, request: raft_pb2.PromiseBootstrapRequest, context: Any) -> raft_pb2.PromiseBootstrapResponse:
+        self._check_datacenter(request.hello)
+        configuration = configuration_from_proto(request.configuration) if request.HasField("configuration") else None
+        earlier, reason = self._bootstrap.promise(configuration, request.expect)
+        return raft_pb2.PromiseBootstrapResponse(
+            promised=configuration is not None and not reason,
+            earlier=configuration_to_proto(earlier) if earlier is not None else None,
+            reason=reason,
+            store=peer_to_proto(self._consensus.core.id),
+        )
+
+    async def CommitBootstrap(self, request: raft_pb2.CommitBootstrapRequest, context: Any) -> raft_pb2.CommitBootstrapResponse:
+        self._check_datacenter(request.hello)
+        try:
+            self._bootstrap.commit(configuration_from_proto(request.configuration), request.common_level)
+        except RostraError as error:
+            return raft_pb2.CommitBootstrapResponse(written=False, reason=str(error))
+        return raft_pb2.CommitBootstrapResponse(written=True)
+
+    def _check_commands(self, entries: Sequence[Entry]) -> None:
+        """Checks the commands up to the next configuration entry. Commands after it may be newer than this version; the core then refuses
+        the configuration."""
+        for entry in entries:
+            if entry.kind == EntryKind.CONFIGURATION:
+                return
+            if entry.kind == EntryKind.COMMAND:
+                self._check_command(entry.data)
+
+    def _hello(self) -> common_pb2.Hello:
+        return make_hello(self._identity, "consensus", self._consensus.core.cluster_id)
+
+    async def _welcome(self, requests: AsyncIterator[Any]) -> str:
+        try:
+            first = await anext(requests)
+        except StopAsyncIteration:
+            raise BadRequest("the stream ended without a message", field="hello") from None
+        if first.WhichOneof("content") != "hello":
+            raise BadRequest("the first message of a stream must be Hello", field="hello")
+        check_hello(first.hello, self._consensus.core.cluster_id)
+        self._check_datacenter(first.hello)
+        return describe(first.hello)
+
+    def _check_datacenter(self, hello: common_pb2.Hello) -> None:
+        check_hello(hello)
+        if hello.node.datacenter != self._identity.datacenter:
+            raise Conflict(f"{describe(hello)} is in datacenter {hello.node.datacenter}, this server is in {self._identity.datacenter}")
+
+
+def _not_us(to: PeerId, own: PeerId, peer: str) -> Conflict:
+    return Conflict(f"a message of {peer} for store {to.store_id} of node {to.node_id} reached store {own.store_id} of node {own.node_id}")

@@ -1,0 +1,252 @@
+"""The state machines that are attached to Raft's log: their snapshots, and what a leader owes them.
+
+The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long or large, makes
+room when the disk is nearly full, and looks for another leader when this one has no state machine or no room on its disk.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import logging
+import math
+import uuid
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from typing import Final, Protocol
+
+from rostra.consensus.core import retention
+from rostra.consensus.core.messages import Message, SnapshotInstalled
+from rostra.consensus.core.model import PeerId, SnapshotMeta
+from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.peers.transport import Transport
+from rostra.consensus.service.attachment import Attachment
+from rostra.consensus.service.attachments import Attachments
+from rostra.consensus.service.limits import Limits
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.storage.snapshot_files import SnapshotFiles
+from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
+from rostra.consensus.storage.storage import StorageFull, Store
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.consensus")
+
+RETRY_S: Final = 1.0
+RETRY_FACTOR: Final = 10
+"""The next attempt after a failed snapshot waits so many times as long as that one took, and at least ``RETRY_S``."""
+
+
+class Driver(Protocol):
+    """The part of the driver that is needed here."""
+
+    core: Core
+
+    def wake(self) -> None:
+        """Starts another turn."""
+        ...
+
+    def deliver(self, batch: Iterable[Message]) -> None:
+        """Hands messages to the core in the next turn."""
+        ...
+
+    def spawn(self, work: Coroutine[object, object, None], name: str) -> None:
+        """Runs ``work`` in a task of the driver."""
+        ...
+
+
+class StateMachines(Attachments):
+    """The state machines that are attached to Raft's log."""
+
+    def __init__(
+        self, driver: Driver, transport: Transport, store: Store, snapshots: SnapshotStore, limits: Limits, clock: Callable[[], float]
+    ) -> None:
+        super().__init__(driver.core)
+        self.core = driver.core
+        self._driver = driver
+        self._transport = transport
+        self._store = store
+        self._snapshots = SnapshotFiles(snapshots)
+        self._limits = limits
+        self._clock = clock
+        self._primary_missing_since = -math.inf
+        self._next_check_at = 0.0
+        self._snapshot_wanted_at: float | None = None
+        self._is_saving = False
+        self._paused_until: float | None = None
+        """Until then, no snapshot is asked for or removed."""
+        self._room_made_after: SnapshotMeta | None = None
+        self._discarded_before = store.latest_snapshot, False
+        """The snapshot before which the older ones were last removed, and whether room was short then."""
+        self._snapshot_bytes = 0
+        if self.core.snapshot is not None:
+            with contextlib.suppress(RostraError):  # reading it reports the damage
+                self._snapshot_bytes, _ = snapshots.measure(self.core.snapshot)
+
+    def close(self) -> None:
+        """Ends every attachment."""
+        super().close()
+        self._snapshots.close()
+
+    def detached(self, attachment: Attachment) -> None:
+        """An attachment has ended. Without a primary, a leader hands over after ``primary_grace_s``."""
+        was_primary = self._primary is attachment
+        super().detached(attachment)
+        if was_primary:
+            self._primary_missing_since, self._snapshot_wanted_at = self._clock(), None
+            self._driver.wake()
+
+    # -- duties of a leader ------------------------------------------------------------------------------------------
+
+    @property
+    def deadline(self) -> float:
+        """When ``do_duties`` has something to do next."""
+        if self._primary is not None:
+            return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
+        if self.core.role is not Role.LEADER or len(self.core.configuration.voters) < 2:
+            return math.inf
+        return max(self._primary_missing_since + self._limits.primary_grace_s, self._next_check_at)
+
+    def check_now(self) -> None:
+        """Has the next ``do_duties`` check everything, whenever the next check was due."""
+        self._next_check_at, self._room_made_after = 0.0, None
+
+    def do_duties(self, now: float) -> None:
+        """Asks for a snapshot if the log has grown long or large. Hands over leadership if the disk is full, or if no primary is
+        attached."""
+        core = self.core
+        if core.role is not Role.LEADER:
+            self._primary_missing_since = now
+        self._limit_log(now)
+        if now < self._next_check_at:
+            return
+        if core.cannot_write and self._hand_over("disk full: handing over leadership", now):
+            return
+        if self._primary is not None:
+            self._next_check_at = now + (RETRY_S if core.cannot_write else self._limits.snapshot_interval_s)
+            taken = 0 if core.snapshot is None else core.snapshot.index
+            if self._primary.applied_index - taken >= self._limits.snapshot_threshold and self._may_ask():
+                self._primary.want_snapshot(self._primary.applied_index)
+                self._snapshot_wanted_at = now
+        elif core.role is Role.LEADER and now - self._primary_missing_since >= self._limits.primary_grace_s:
+            self._hand_over("no state machine attached: handing over leadership", now)
+
+    def _hand_over(self, reason: str, now: float) -> bool:
+        """Starts a leadership transfer, and again every ``primary_grace_s`` until it succeeds. False if there is no other voter."""
+        core = self.core
+        if core.role is not Role.LEADER or len(core.configuration.voters) < 2:
+            return False
+        self._next_check_at = now + self._limits.primary_grace_s
+        if core.transfer_target is None:
+            log.warning("%s", reason)
+            core.transfer(None, now)
+        return True
+
+    # -- the size of the log -----------------------------------------------------------------------------------------
+
+    @property
+    def is_snapshot_due(self) -> bool:
+        """Whether the size of the log calls for a snapshot that the primary was not asked for yet."""
+        core, unsaved = self.core, self._unsaved_bytes()
+        if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_ask():
+            return False
+        return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short())
+
+    def _may_ask(self) -> bool:
+        """Whether the last snapshot is dealt with. Until the store names it, the one before it takes room."""
+        return not self._is_saving and self._paused_until is None and self._store.latest_snapshot == self.core.snapshot
+
+    def _unsaved_bytes(self) -> int:
+        """The size of the entries that a snapshot would replace now."""
+        core = self.core
+        saved = core.log.base_index if core.snapshot is None else core.snapshot.index
+        return core.log.bytes_after(saved) - core.log.bytes_after(core.deliverable_index)
+
+    def _is_short(self) -> bool:
+        return self.core.cannot_write or retention.is_short(self._store.room_bytes, self._snapshot_bytes, self._unsaved_bytes())
+
+    def _limit_log(self, now: float) -> None:
+        core, short = self.core, self._is_short()
+        if self._paused_until is not None and now >= self._paused_until:
+            self._paused_until = None
+        if short and self._room_made_after is not core.snapshot:
+            self._room_made_after = core.snapshot
+            core.make_room()
+        named = self._store.latest_snapshot
+        if named is not None and (named, short) != self._discarded_before and self._paused_until is None:
+            self._discarded_before = named, short
+            self._driver.spawn(self._discard_but(named, keeps_previous=not short), "consensus-discard-snapshots")
+        if self._primary is not None and self.is_snapshot_due:
+            self._primary.want_snapshot(core.deliverable_index)
+            self._snapshot_wanted_at = now
+
+    async def _discard_but(self, latest: SnapshotMeta, *, keeps_previous: bool) -> None:
+        try:
+            await self._snapshots.discard_but(latest, keeps_previous)
+        except StorageFull as error:
+            log.warning("older snapshots were not removed: trying again later", extra={"error": str(error)})
+            self._discarded_before, self._paused_until = (None, False), self._clock() + RETRY_S
+            self._driver.wake()
+
+    # -- snapshots ---------------------------------------------------------------------------------------------------
+
+    def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
+        """The data of a snapshot, in chunks."""
+        return self._snapshots.read(meta)
+
+    async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
+        """Stores a snapshot of the state after ``index``. The log before it may then be removed. After ``StorageFull``, all chunks are
+        read, and the state machine is asked again later."""
+        meta = self.core.describe_snapshot(index, uuid.uuid4().hex)
+        began = self._clock()
+        wanted_at, self._is_saving = self._snapshot_wanted_at, True
+        try:
+            size = await self._snapshots.save(meta, chunks)
+        except StorageFull as error:
+            log.warning("snapshot not saved: trying again later", extra={"error": str(error)})
+            async for _ in chunks:  # the stream continues after them
+                pass
+            self._paused_until = self._clock() + max(RETRY_S, (self._clock() - began) * RETRY_FACTOR)
+            raise
+        finally:
+            self._snapshot_wanted_at, self._is_saving = None, False
+            self._driver.wake()
+        RAFT.observe("raft.snapshot.persist", self._clock() - began)
+        if wanted_at is not None:
+            RAFT.observe("raft.snapshot.takeSnapshot", self._clock() - wanted_at)
+        self._snapshot_bytes = size
+        self.core.snapshot_saved(meta, size)
+        log.info("snapshot saved", extra={"index": meta.index, "term": meta.term, "size_bytes": size})
+        return meta
+
+    async def begin_snapshot(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+        """Opens a snapshot of ``size`` bytes that the leader sends. An interrupted one is resumed at the ``offset`` of the writer."""
+        return await self._snapshots.begin(meta, size)
+
+    async def write_snapshot(self, writer: SnapshotWriter, chunk: bytes) -> None:
+        """Adds a chunk of the leader's snapshot. It will replace the state, so the primary is asked for none while chunks arrive."""
+        await self._snapshots.write(writer, chunk)
+        self._paused_until = self._clock() + RETRY_S
+
+    async def install_snapshot(
+        self, writer: SnapshotWriter, meta: SnapshotMeta, term: int, leader: PeerId, *, size: int, checksum: int
+    ) -> None:
+        """Completes the leader's snapshot. The log then begins after it, unless the log has got further already.
+
+        Raises ``StorageDamaged`` if the data does not have that size and CRC-32.
+        """
+        await self._snapshots.finish(writer, size, checksum)
+        self._snapshot_bytes = size
+        self._driver.deliver([SnapshotInstalled(meta.cluster_id, leader, self.core.id, term, meta=meta)])
+
+    def send_snapshot(self, peer: PeerId, meta: SnapshotMeta) -> None:
+        """Starts to send a snapshot to a peer."""
+        self._driver.spawn(self._send_snapshot(peer, meta, self.core.term), "consensus-send-snapshot")
+
+    async def _send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int) -> None:
+        delivered, began = False, self._clock()
+        try:
+            delivered = await self._transport.send_snapshot(peer, meta, term, self._snapshots.store)
+        except RostraError as error:
+            log.warning("sending a snapshot failed", extra={"peer": peer.node_id, "error": str(error)})
+        if delivered:
+            RAFT.observe("raft.replication.installSnapshot", self._clock() - began, peer_id=peer.node_id)
+        self.core.snapshot_sent(peer, delivered=delivered)
+        self._driver.wake()

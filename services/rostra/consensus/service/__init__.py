@@ -1,0 +1,15 @@
+"""ConsensusService, for any engine.
+
+``servicer``     proposals, reads, attached state machines, membership
+``engine``       the interface of the log behind the service; ``view`` is what a server knows of it
+``answers``      answers of one stream, in the order in which the work is completed
+``read_rounds``  read rounds of one ReadIndex stream
+``proposals``    proposals whose outcome is not known yet
+``attachments``  the attached state machines; ``attachment`` delivers the log to one of them
+``tickets``      prove that a caller is a server
+``convert``      consensus values to protobuf messages and back
+``limits``       limits of an engine
+``watch``        a value whose changes can be watched
+``metrics``      Raft metrics under Consul's names
+``report``       log messages and ``rostra info``
+"""

@@ -1,0 +1,194 @@
+"""The delivery of the log to one state machine: a snapshot if it needs one, then every committed entry, in order.
+
+There is no queue. An attachment is a position in the log. When the state machine asks for the next delivery, the entries after that
+position are read, as many as fit into the window of delivered but unapplied entries. So a slow state machine costs no memory, and a fast
+one reads large slices.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import AsyncIterator, Sequence
+from typing import Protocol
+
+from msgspec import Struct
+
+from rostra.common.model.consensus import TakeEntries
+from rostra.consensus.core.log import size_of
+from rostra.consensus.core.model import Entry, SnapshotMeta
+from rostra.consensus.service.convert import committed
+from rostra.consensus.service.metrics import RAFT
+from rostra.consensus.service.view import View
+from rostra.errors import BadRequest, NotReady
+
+SLICE_BYTES = 256 * 1024
+"""Maximum size of a delivery, unless a single entry is larger. A delivery becomes one message on a stream."""
+SLICE_ENTRIES = 1024
+DEFAULT_WINDOW_BYTES = 4 * 1024 * 1024
+FEW_ENTRIES = 32
+FEW_BYTES = 8 * 1024
+"""Limits of a delivery by a call, because nothing else runs while it is applied."""
+
+
+class Restore(Struct, frozen=True):
+    """The state machine must drop its state and load this snapshot, or begin empty if there is none."""
+
+    meta: SnapshotMeta | None
+
+
+class Entries(Struct, frozen=True):
+    """Committed entries of every kind, in order. They follow the previous delivery without a gap."""
+
+    entries: Sequence[Entry]
+    commit_index: int
+
+
+class SnapshotWanted(Struct, frozen=True):
+    """A request for a snapshot that covers at least ``minimum_index``. Only the primary gets it."""
+
+    minimum_index: int
+
+
+Delivery = Restore | Entries | SnapshotWanted
+
+
+class Host(Protocol):
+    """The part of ``Attachments`` that an attachment needs."""
+
+    view: View
+
+    def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
+        """The data of a snapshot, in chunks."""
+        ...
+
+    async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
+        """Stores a snapshot of the state after ``index``."""
+        ...
+
+    def detached(self, attachment: Attachment) -> None:
+        """An attachment has ended."""
+        ...
+
+
+class Attachment:
+    """One state machine. Only ``Attachments.attach`` creates attachments. The caller must ``detach`` it at the end."""
+
+    def __init__(self, host: Host, *, applied_index: int, restore: bool, primary: bool, window_bytes: int) -> None:
+        self._host = host
+        self.primary = primary
+        self.applied_index = 0 if restore else applied_index
+        self._sent_index = self.applied_index
+        self._restore_due = restore
+        self._snapshot_wanted = 0
+        self._window_bytes = window_bytes
+        self._unapplied: deque[tuple[int, int]] = deque()
+        self._unapplied_bytes = 0
+        self._changed = asyncio.Event()
+        self._detached = False
+        self.take: TakeEntries | None = None
+        """Delivers entries by a call, if the state machine is in this process."""
+
+    def __aiter__(self) -> AsyncIterator[Delivery]:
+        return self
+
+    async def __anext__(self) -> Delivery:
+        """The next delivery. Waits while there is none, or while the window of unapplied entries is full."""
+        while True:
+            if self._detached:
+                raise StopAsyncIteration
+            delivery = self._take()
+            if delivery is not None:
+                return delivery
+            self._changed.clear()
+            await self._changed.wait()
+
+    @property
+    def _needs_restore(self) -> bool:
+        """Whether only a snapshot can continue the state: the log no longer has the next entry."""
+        return self._restore_due or self._sent_index < self._host.view.log.base_index
+
+    def _take(self) -> Delivery | None:
+        log = self._host.view.log
+        if self._needs_restore:
+            return self._take_restore()
+        if self._snapshot_wanted:
+            wanted, self._snapshot_wanted = self._snapshot_wanted, 0
+            return SnapshotWanted(wanted)
+        high = self._host.view.deliverable_index
+        room = self._window_bytes - self._unapplied_bytes
+        if self._sent_index >= high or room <= 0:
+            return None
+        began = time.perf_counter()
+        entries = log.slice(self._sent_index + 1, high + 1, max_bytes=min(room, SLICE_BYTES), max_count=SLICE_ENTRIES)
+        RAFT.observe("raft.fsm.enqueue", time.perf_counter() - began)
+        size = size_of(entries)
+        self._sent_index = entries[-1].index
+        self._unapplied.append((self._sent_index, size))
+        self._unapplied_bytes += size
+        return Entries(entries, self._host.view.commit_index)
+
+    def _take_restore(self) -> Restore:
+        meta = self._host.view.snapshot
+        self._restore_due = False
+        self._sent_index = self.applied_index = 0 if meta is None else meta.index
+        self._unapplied.clear()
+        self._unapplied_bytes = 0
+        return Restore(meta)
+
+    def applied(self, index: int) -> None:
+        """The state machine has applied everything up to ``index``. This makes room in the window."""
+        if index > self._sent_index or index < self.applied_index:
+            return  # an old report from before a restore: it does not refer to the entries sent since then
+        self.applied_index = index
+        had_room = self._unapplied_bytes < self._window_bytes
+        while self._unapplied and self._unapplied[0][0] <= index:
+            self._unapplied_bytes -= self._unapplied.popleft()[1]
+        if not had_room:
+            self._changed.set()
+
+    def skip(self, index: int) -> None:
+        """The next entries, up to ``index``, are not delivered here: the state machine has got them by a call."""
+        self._sent_index = index
+        self.applied(index)
+
+    def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
+        """The data of a snapshot that a ``Restore`` named, in chunks."""
+        return self._host.read_snapshot(meta)
+
+    async def offer_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
+        """Stores a snapshot of the state after ``index``. Raises ``Conflict`` if there is a newer one already."""
+        if self._detached:
+            raise NotReady("this state machine is no longer attached")
+        if index > self.applied_index:
+            raise BadRequest(f"a snapshot of entry {index} from a state machine that has applied {self.applied_index}", field="last_index")
+        return await self._host.save_snapshot(index, chunks)
+
+    def want_snapshot(self, minimum_index: int) -> None:
+        """Asks the state machine for a snapshot. Called by the driver."""
+        self._snapshot_wanted = minimum_index
+        self._changed.set()
+
+    def wake(self) -> None:
+        """There may be new entries to deliver. Called by the driver."""
+        end = self._host.view.deliverable_index
+        if end != self._sent_index and not self._is_taken(end):
+            self._changed.set()
+
+    def _is_taken(self, end: int) -> bool:
+        """Delivers the entries up to ``end`` by a call. Returns False if the stream must deliver them."""
+        if self.take is None or self._needs_restore or not 0 < end - self._sent_index <= FEW_ENTRIES:
+            return False
+        entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=FEW_BYTES)
+        if entries[-1].index != end or not self.take(committed(entries)):
+            return False
+        self.skip(end)
+        return True
+
+    def detach(self) -> None:
+        """Ends the iteration at once. After a primary is detached, another one may attach."""
+        if not self._detached:
+            self._detached = True
+            self._changed.set()
+            self._host.detached(self)

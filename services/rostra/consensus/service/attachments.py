@@ -1,0 +1,91 @@
+"""The attached state machines of one server. An engine adds their snapshots (``Attachments.read_snapshot`` and ``save_snapshot``)."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator
+
+from rostra.consensus.core.model import SnapshotMeta
+from rostra.consensus.service.attachment import DEFAULT_WINDOW_BYTES, Attachment
+from rostra.consensus.service.view import View
+from rostra.errors import Conflict, NotReady
+
+
+class Attachments(ABC):
+    """Any number of attached state machines. At most one is primary: it makes the snapshots, and a leader needs it."""
+
+    def __init__(self, view: View) -> None:
+        self.view = view
+        self._closed = False
+        self._attachments: set[Attachment] = set()
+        self._primary: Attachment | None = None
+        self.near: Attachment | None = None
+        """The attachment of the state machine in this process."""
+
+    def close(self) -> None:
+        """Ends every attachment."""
+        self._closed = True
+        for attachment in list(self._attachments):
+            attachment.detach()
+
+    def attach(
+        self,
+        *,
+        cluster_id: str,
+        applied_index: int,
+        applied_term: int,
+        primary: bool,
+        window_bytes: int = DEFAULT_WINDOW_BYTES,
+        near: bool = False,
+    ) -> Attachment:
+        """Connects a state machine of that cluster that has applied the log up to ``applied_index``, an entry of ``applied_term``.
+        ``near``: it is in this process.
+
+        If this log has that entry, delivery continues after it. Otherwise the state machine first gets a snapshot, or begins empty.
+        Raises ``Conflict`` if it belongs to another cluster, or if it wants to be primary and there is a primary already.
+        """
+        view = self.view
+        if self._closed:
+            raise NotReady("this server is stopping")
+        if cluster_id and cluster_id != view.cluster_id:
+            if not view.cluster_id:
+                raise NotReady("this server belongs to no cluster yet")
+            raise Conflict(f"the state machine belongs to cluster {cluster_id}, this server to {view.cluster_id}")
+        if applied_index > view.log.last_index:
+            raise NotReady(f"this server's log ends at {view.log.last_index}, before the state machine's place {applied_index}")
+        if primary and self._primary is not None:
+            raise Conflict("another primary state machine is attached")
+        known = view.log.term(applied_index) == applied_term
+        attachment = Attachment(self, applied_index=applied_index, restore=not known, primary=primary, window_bytes=window_bytes)
+        self._attachments.add(attachment)
+        if primary:
+            self._primary = attachment
+        if near:
+            self.near = attachment
+        return attachment
+
+    def detached(self, attachment: Attachment) -> None:
+        """An attachment has ended."""
+        self._attachments.discard(attachment)
+        if self.near is attachment:
+            self.near = None
+        if self._primary is attachment:
+            self._primary = None
+
+    def wake(self) -> None:
+        """Tells the attachments that there may be new entries to deliver."""
+        for attachment in self._attachments:
+            attachment.wake()
+
+    @property
+    def applied_index(self) -> int:
+        """The index up to which the primary has applied the log. Without a primary: the last index that could be delivered to it."""
+        return self.view.deliverable_index if self._primary is None else self._primary.applied_index
+
+    @abstractmethod
+    def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
+        """The data of a snapshot, in chunks."""
+
+    @abstractmethod
+    async def save_snapshot(self, index: int, chunks: AsyncIterator[bytes]) -> SnapshotMeta:
+        """Stores a snapshot of the state after ``index``. The log before it may then be removed."""

@@ -1,0 +1,130 @@
+"""The interface of an engine: what ``ConsensusServicer`` needs of a replicated log. ``raft`` and ``etcd`` implement it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Protocol
+
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.consensus.core.model import ReadMode
+from rostra.consensus.service.attachments import Attachments
+from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.view import Leadership, View
+from rostra.v1 import consensus_pb2
+
+
+class Engine(Protocol):
+    """One server of a replicated log. All methods may be called from any task of the same event loop."""
+
+    @property
+    def view(self) -> View:
+        """The state of this server."""
+        ...
+
+    @property
+    def state_machines(self) -> Attachments:
+        """The attached state machines, and their snapshots."""
+        ...
+
+    @property
+    def command_level(self) -> int:
+        """The newest level of commands that this server understands (docs/design/versions.md)."""
+        ...
+
+    @property
+    def state(self) -> str:
+        """The state in one word: leader, follower, candidate, learner or unconfigured."""
+        ...
+
+    def stats(self) -> Mapping[str, str]:
+        """The values of ``rostra info``, under Consul's names."""
+        ...
+
+    # -- proposals ---------------------------------------------------------------------------------------------------
+
+    async def propose(
+        self,
+        commands: Sequence[bytes],
+        *,
+        only_in_term: int = 0,
+        level: int = 1,
+        forwarded_by: str = "",
+        timeout_s: float = HOLD_S,
+    ) -> list[Outcome]:
+        """Commits commands in order. Returns for each its place in the log, or a definite error, or ``UnknownOutcome``.
+
+        Raises ``Busy``, ``NotLeader``, ``NoLeader``, ``NotReady`` or ``BadRequest`` (too large) if nothing was done. ``only_in_term``:
+        refuses the commands in any other term, for work that only the leader of that term may do. ``level``: the level of the commands;
+        ``Unsupported`` until every server understands it. ``forwarded_by``: the node ID of another server that has sent them here as the
+        leader; they must not be forwarded again.
+        """
+        ...
+
+    def propose_if_leader(
+        self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
+    ) -> asyncio.Future[list[Outcome]] | None:
+        """Non-blocking ``propose``. Returns None if this server would have to ask another one: the caller then awaits ``propose``. The
+        caller enforces the timeout, and cancels the future after it."""
+        ...
+
+    # -- reads -------------------------------------------------------------------------------------------------------
+
+    def read_at_once(self, mode: ReadMode) -> int:
+        """The result of ``read_index`` if it is known without waiting; otherwise 0."""
+        ...
+
+    async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
+        """Returns an index that is not lower than that of any write acknowledged before this call. Raises ``NoLeader`` if that takes longer
+        than ``timeout_s``."""
+        ...
+
+    def join_read(self, mode: ReadMode) -> asyncio.Future[int]:
+        """One non-blocking attempt of ``read_index``. The result is the index, or 0 if the caller must try again. Other callers share the
+        future: do not cancel it, but call ``forget_read`` after ``read_attempt_s``."""
+        ...
+
+    def forget_read(self, batch: asyncio.Future[int]) -> None:
+        """Ends an attempt whose answer may be lost: all its callers get 0."""
+        ...
+
+    @property
+    def read_attempt_s(self) -> float:
+        """An attempt without an answer for this long counts as lost."""
+        ...
+
+    # -- leadership --------------------------------------------------------------------------------------------------
+
+    @property
+    def leadership(self) -> Leadership:
+        """The current leader."""
+        ...
+
+    def watch_leadership(self) -> AsyncIterator[Leadership]:
+        """The current leader, then each new one. A slow reader may miss changes in between, but never the last one."""
+        ...
+
+    @property
+    def last_contact_s(self) -> float:
+        """Seconds since this server last heard from the leader: 0 on the leader, infinity if never."""
+        ...
+
+
+class Membership(Protocol):
+    """The operators' part of ``ConsensusService``. The requests stay messages, since a server may pass them on to the leader."""
+
+    async def get_configuration(self, request: consensus_pb2.GetConfigurationRequest) -> consensus_pb2.GetConfigurationResponse:
+        """The members, with what the leader knows of each. ``from_leader``: raises ``NoLeader`` if there is none."""
+        ...
+
+    async def change_member(self, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
+        """Adds, promotes or removes a member."""
+        ...
+
+    async def transfer_leadership(self, request: consensus_pb2.TransferLeadershipRequest) -> consensus_pb2.TransferLeadershipResponse:
+        """Makes another server the leader."""
+        ...
+
+    def bootstrap(self, request: consensus_pb2.BootstrapRequest) -> consensus_pb2.BootstrapResponse:
+        """Starts a new cluster."""
+        ...

@@ -1,0 +1,113 @@
+"""Proposals whose outcome is not known yet.
+
+A leader knows the index and the term at which it appended a proposal. If an entry of that term is committed at that index, the proposal is
+committed. If an entry of another term is committed there, the proposal never will be. The outcome is unknown only if neither becomes known
+in time.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from typing import TypeAlias
+
+from msgspec import Struct, field
+
+from rostra.common.model.consensus import Committed
+from rostra.errors import NotLeader, RostraError, UnknownOutcome
+
+CheckCommand: TypeAlias = Callable[[bytes], None]
+"""Raises ``BadRequest`` for bytes from outside the process that the state machine could not apply."""
+
+
+def accept_any(data: bytes) -> None:
+    """Accepts every command, for a state machine that can apply all of them."""
+
+
+Outcome = Committed | RostraError
+"""An error means that the command will never be committed, unless it is ``UnknownOutcome``."""
+
+
+class Batch(Struct):
+    """Consecutive entries of one caller and one term. ``appended_at``: when they were appended to the log."""
+
+    first: int
+    count: int
+    term: int
+    size: int
+    future: asyncio.Future[list[Outcome]]
+    appended_at: float = 0.0
+    known: list[Outcome] = field(default_factory=list)
+
+    @property
+    def last(self) -> int:
+        return self.first + self.count - 1
+
+
+class PendingProposals:
+    """Batches in the log whose outcome is not known yet. ``count`` and ``size`` are their total number of entries and bytes."""
+
+    def __init__(self) -> None:
+        self._current: deque[Batch] = deque()
+        self._former: list[Batch] = []
+        self.count = 0
+        self.size = 0
+
+    def add(self, batch: Batch) -> None:
+        """This server, as leader, has appended a batch to its log."""
+        self._current.append(batch)
+        self.count += batch.count
+        self.size += batch.size
+
+    def committed_while_leading(self, commit_index: int) -> None:
+        """The commit index moved while this server was leader: every entry up to it is still where it was appended."""
+        while self._current and self._current[0].last <= commit_index:
+            batch = self._current.popleft()
+            self._decide(batch, [Committed(index, batch.term) for index in range(batch.first, batch.last + 1)])
+
+    def leadership_lost(self) -> None:
+        """Leadership was lost: from now on each entry must be compared with the log."""
+        self._former.extend(self._current)
+        self._current.clear()
+
+    def committed(self, commit_index: int, term_of: Callable[[int], int | None]) -> None:
+        """The commit index moved: decides entries from former terms. ``term_of`` returns None where the log is compacted."""
+        for batch in list(self._former):
+            while len(batch.known) < batch.count and (index := batch.first + len(batch.known)) <= commit_index:
+                batch.known.append(_outcome(index, batch.term, term_of(index)))
+            if len(batch.known) == batch.count or batch.future.done():
+                self._former.remove(batch)
+                self._decide(batch, batch.known)
+
+    def give_up(self) -> None:
+        """The server stops: undecided entries get ``UnknownOutcome``."""
+        for batch in [*self._former, *self._current]:
+            unknown = [UnknownOutcome("this server stopped") for _ in range(batch.count - len(batch.known))]
+            self._decide(batch, [*batch.known, *unknown])
+        self._former.clear()
+        self._current.clear()
+
+    @property
+    def oldest_appended_at(self) -> float | None:
+        """When this leader appended the oldest undecided batch."""
+        return self._current[0].appended_at if self._current else None
+
+    @property
+    def has_former(self) -> bool:
+        """Whether any batch of a former term is undecided."""
+        return bool(self._former)
+
+    def _decide(self, batch: Batch, outcomes: list[Outcome]) -> None:
+        self.count -= batch.count
+        self.size -= batch.size
+        if not batch.future.done():
+            batch.future.set_result(outcomes)
+
+
+def _outcome(index: int, term: int, found: int | None) -> Outcome:
+    if found == term:
+        return Committed(index, term)
+    if found is None:
+        return UnknownOutcome("leadership was lost, and a snapshot has taken the place of the log")
+    return NotLeader()

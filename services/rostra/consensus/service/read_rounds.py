@@ -1,0 +1,71 @@
+"""The read rounds of one ReadIndex stream. Each is answered as soon as its index is known.
+
+The first attempt only adds a callback to the engine's batch. Without a task and a timer of its own, a round takes half as many turns of the
+event loop. If the first attempt fails (no leader yet, or a lost answer), a task tries again until the round times out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.status import detail_from_error
+from rostra.consensus.core.model import ReadMode
+from rostra.consensus.service.answers import Answers
+from rostra.consensus.service.engine import Engine
+from rostra.errors import RostraError
+from rostra.v1 import common_pb2, consensus_pb2
+
+
+class ReadRounds:
+    """Answers read rounds. The caller must call ``answers.begin()`` before each ``start``."""
+
+    def __init__(self, engine: Engine, answers: Answers[consensus_pb2.ReadIndexResponse]) -> None:
+        self._engine = engine
+        self._answers = answers
+        self._deadlines: Deadlines[asyncio.Future[int]] = Deadlines(engine.forget_read)
+        self._closed = False
+
+    def start(self, request: consensus_pb2.ReadRound) -> None:
+        """Starts a round, which is answered when its index is known or it times out."""
+        now, timeout_s = asyncio.get_running_loop().time(), request.timeout_ms / 1000 or HOLD_S
+        try:
+            batch = self._engine.join_read(mode_of(request))
+        except RostraError as error:
+            self._answers.end(_result(request, 0, error))
+            return
+        batch.add_done_callback(lambda batch: self._on_done(request, batch, now + timeout_s))
+        self._deadlines.add(batch, now + min(timeout_s, self._engine.read_attempt_s))
+
+    def close(self) -> None:
+        """The stream has ended."""
+        self._closed = True
+        self._deadlines.clear()
+
+    def _on_done(self, request: consensus_pb2.ReadRound, batch: asyncio.Future[int], until: float) -> None:
+        self._deadlines.discard(batch)
+        if self._closed:
+            return
+        if index := batch.result():
+            self._answers.end(_result(request, index))
+        else:
+            self._answers.start(self._try_again(request, until))
+
+    async def _try_again(self, request: consensus_pb2.ReadRound, until: float) -> consensus_pb2.ReadIndexResponse:
+        timeout_s = until - asyncio.get_running_loop().time()
+        try:
+            index = await self._engine.read_index(mode_of(request), timeout_s=timeout_s)
+        except RostraError as error:
+            return _result(request, 0, error)
+        return _result(request, index)
+
+
+def mode_of(request: consensus_pb2.ReadRound | consensus_pb2.GetReadIndexRequest) -> ReadMode:
+    """How the leader must confirm that it still leads."""
+    return ReadMode.QUORUM if request.consistency == common_pb2.CONSISTENCY_CONSISTENT else ReadMode.LEASE
+
+
+def _result(request: consensus_pb2.ReadRound, index: int, error: RostraError | None = None) -> consensus_pb2.ReadIndexResponse:
+    detail = None if error is None else detail_from_error(error)
+    return consensus_pb2.ReadIndexResponse(result=consensus_pb2.ReadRoundResult(round=request.round, index=index, error=detail))

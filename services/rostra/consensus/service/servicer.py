@@ -1,0 +1,381 @@
+"""ConsensusService: converts between protobuf messages and domain values. Every stream first answers Hello with Hello."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import zlib
+from collections.abc import AsyncIterator, Sequence
+from typing import Any, Final
+
+from rostra.common.model.consensus import Committed
+from rostra.common.model.identity import Identity
+from rostra.common.rpc.deadlines import Deadlines
+from rostra.common.rpc.hello import check_hello, make_hello
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.inprocess import IN_PROCESS
+from rostra.common.rpc.status import detail_from_error
+from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.consensus.service.answers import Answers
+from rostra.consensus.service.attachment import Attachment, Entries, Restore, SnapshotWanted
+from rostra.consensus.service.convert import (
+    entries_to_proto,
+    leadership_to_proto,
+    peer_to_proto,
+    snapshot_header,
+)
+from rostra.consensus.service.engine import Engine, Membership
+from rostra.consensus.service.proposals import CheckCommand, Outcome, accept_any
+from rostra.consensus.service.read_rounds import ReadRounds, mode_of
+from rostra.consensus.service.tickets import Tickets
+from rostra.consensus.service.view import Leadership
+from rostra.consensus.storage.storage import StorageFull
+from rostra.errors import BadRequest, NotReady, RostraError, UnknownOutcome
+from rostra.v1 import common_pb2, consensus_pb2, consensus_pb2_grpc, raft_pb2
+
+CONTACT_S: Final = 1.0
+MAX_BATCHES: Final = 256
+"""Maximum number of batches of one stream that wait for their outcome. Further ones are not read, so flow control stops the sender."""
+MAX_GROUP: Final = 2048
+"""Maximum number of proposals that one message answers. The message stays below its size limit even if every answer is an error."""
+LATE_S: Final = 0.005
+"""How long results may wait for which nobody waits."""
+
+
+class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
+    """Translates requests and results. The engine makes all decisions."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        membership: Membership,
+        identity: Identity,
+        check_command: CheckCommand = accept_any,
+        tickets: Tickets | None = None,
+    ) -> None:
+        self._tickets = tickets or Tickets()
+        self._engine = engine
+        self._membership = membership
+        self._identity = identity
+        self._check_command = check_command
+
+    @property
+    def _cluster_id(self) -> str:
+        return self._engine.view.cluster_id
+
+    def _hello(self) -> common_pb2.Hello:
+        return make_hello(self._identity, "consensus", self._cluster_id)
+
+    async def Propose(self, request_iterator: Any, context: Any) -> AsyncIterator[consensus_pb2.ProposeResponse]:
+        sender = await self._welcome(request_iterator)
+        yield consensus_pb2.ProposeResponse(hello=self._hello())
+        answers = Answers[consensus_pb2.ProposeResponse](MAX_BATCHES)
+        deadlines: Deadlines[asyncio.Future[list[Outcome]]] = Deadlines(lambda decided: decided.cancel())
+        late = _LateResults(answers)
+        from_here = context.peer() == IN_PROCESS
+
+        async def take() -> None:
+            async for request in request_iterator:
+                for group in _groups(request.batch.proposals):
+                    await answers.begin()
+                    if from_here or self._are_commands(group, answers):
+                        self._start_proposals(group, sender, answers, late, deadlines)
+
+        try:
+            async with contextlib.aclosing(answers.of(take())) as stream:
+                async for answer in stream:
+                    yield answer
+        finally:
+            deadlines.clear()
+
+    def _are_commands(self, proposals: list[consensus_pb2.Proposal], answers: Answers[consensus_pb2.ProposeResponse]) -> bool:
+        """Whether the proposals may be appended to the log. If not, answers them. Proposals of a level that is newer than this version are
+        not checked here: the leader decides by their level."""
+        if proposals[0].level > self._engine.command_level:
+            return True
+        try:
+            for proposal in proposals:
+                self._check_command(proposal.data)
+        except BadRequest as error:
+            answers.end(_proposal_results(proposals, [error] * len(proposals)))
+            return False
+        return True
+
+    def _start_proposals(
+        self,
+        proposals: list[consensus_pb2.Proposal],
+        sender: str,
+        answers: Answers[consensus_pb2.ProposeResponse],
+        late: _LateResults,
+        deadlines: Deadlines[asyncio.Future[list[Outcome]]],
+    ) -> None:
+        """Proposes a group of commands. On the leader this needs no task and no timer for the group. Other servers forward the group."""
+        first = proposals[0]
+        forwarded_by, timeout_s = (sender or "unknown") if first.forwarded else "", first.timeout_ms / 1000 or HOLD_S
+        try:
+            decided = self._engine.propose_if_leader(
+                [proposal.data for proposal in proposals],
+                only_in_term=first.only_in_term,
+                level=first.level or 1,
+                forwarded_by=forwarded_by,
+            )
+        except RostraError as error:
+            answers.end(_proposal_results(proposals, [error] * len(proposals)))
+            return
+        if decided is None:
+            answers.start(self._forward(proposals, forwarded_by, timeout_s))
+            return
+
+        def answer(decided: asyncio.Future[list[Outcome]]) -> None:
+            deadlines.discard(decided)
+            outcomes = _outcomes(decided, len(proposals), timeout_s)
+            end = late.add if first.forwarded and all(isinstance(outcome, Committed) for outcome in outcomes) else answers.end
+            end(_proposal_results(proposals, outcomes))
+
+        decided.add_done_callback(answer)
+        deadlines.add(decided, asyncio.get_running_loop().time() + timeout_s)
+
+    async def _forward(self, proposals: list[consensus_pb2.Proposal], forwarded_by: str, timeout_s: float) -> consensus_pb2.ProposeResponse:
+        first = proposals[0]
+        try:
+            outcomes: Sequence[Outcome] = await self._engine.propose(
+                [proposal.data for proposal in proposals],
+                only_in_term=first.only_in_term,
+                level=first.level or 1,
+                forwarded_by=forwarded_by,
+                timeout_s=timeout_s,
+            )
+        except RostraError as error:
+            outcomes = [error] * len(proposals)
+        return _proposal_results(proposals, outcomes)
+
+    async def ReadIndex(self, request_iterator: Any, context: Any) -> AsyncIterator[consensus_pb2.ReadIndexResponse]:
+        await self._welcome(request_iterator)
+        yield consensus_pb2.ReadIndexResponse(hello=self._hello())
+        answers = Answers[consensus_pb2.ReadIndexResponse](MAX_BATCHES)
+        rounds = ReadRounds(self._engine, answers)
+
+        async def take() -> None:
+            async for request in request_iterator:
+                await answers.begin()
+                rounds.start(request.round)
+
+        try:
+            async with contextlib.aclosing(answers.of(take())) as stream:
+                async for answer in stream:
+                    yield answer
+        finally:
+            rounds.close()
+
+    async def GetReadIndex(self, request: consensus_pb2.GetReadIndexRequest, context: Any) -> consensus_pb2.GetReadIndexResponse:
+        mode = mode_of(request)
+        index = self._engine.read_at_once(mode)
+        if not index and request.timeout_ms:
+            index = await self._engine.read_index(mode, timeout_s=request.timeout_ms / 1000)
+        return consensus_pb2.GetReadIndexResponse(index=index)
+
+    async def Attach(self, request_iterator: Any, context: Any) -> AsyncIterator[consensus_pb2.AttachResponse]:
+        await self._welcome(request_iterator)
+        if not self._cluster_id:
+            raise NotReady("this server belongs to no cluster yet")
+        request = await _next(request_iterator)
+        if request.WhichOneof("content") != "open":
+            raise BadRequest("the message after Hello must be open, with the applied index of the state machine", field="open")
+        self._engine.view.configuration.require_level(request.open.command_level or 1)
+        attachment = self._engine.state_machines.attach(
+            cluster_id=request.open.cluster_id,
+            applied_index=request.open.applied_index,
+            applied_term=request.open.applied_term,
+            primary=request.open.primary,
+            window_bytes=request.open.window_bytes or 4 * 1024 * 1024,
+            near=context.peer() == IN_PROCESS,
+        )
+        try:
+            yield consensus_pb2.AttachResponse(hello=self._hello())
+            async with StreamTasks() as tasks:
+                tasks.start(self._take_reports(attachment, request_iterator), "consensus: attachment reports")
+                async for delivery in attachment:
+                    match delivery:
+                        case Entries():
+                            entries = consensus_pb2.CommittedEntries(
+                                entries=entries_to_proto(delivery.entries), commit_index=delivery.commit_index
+                            )
+                            yield consensus_pb2.AttachResponse(entries=entries)
+                        case SnapshotWanted():
+                            wanted = consensus_pb2.SnapshotWanted(minimum_index=delivery.minimum_index)
+                            yield consensus_pb2.AttachResponse(snapshot_wanted=wanted)
+                        case Restore():
+                            async for part in self._restore(attachment, delivery):
+                                yield consensus_pb2.AttachResponse(snapshot=part)
+        finally:
+            attachment.detach()
+
+    async def _restore(self, attachment: Attachment, restore: Restore) -> AsyncIterator[consensus_pb2.SnapshotPart]:
+        yield consensus_pb2.SnapshotPart(header=snapshot_header(restore.meta, self._cluster_id))
+        offset = 0
+        if restore.meta is not None:
+            async for data in attachment.read_snapshot(restore.meta):
+                chunk = raft_pb2.SnapshotChunk(offset=offset, data=data, crc32=zlib.crc32(data))
+                offset += len(data)
+                yield consensus_pb2.SnapshotPart(chunk=chunk)
+        yield consensus_pb2.SnapshotPart(chunk=raft_pb2.SnapshotChunk(offset=offset, last=True))
+
+    async def _take_reports(self, attachment: Attachment, requests: AsyncIterator[consensus_pb2.AttachRequest]) -> None:
+        """Handles the reports and snapshots of the state machine. Ends the attachment when the stream ends."""
+        try:
+            async for request in requests:
+                if request.WhichOneof("content") == "snapshot":
+                    with contextlib.suppress(StorageFull):  # the state machine stays attached, and is asked again
+                        await attachment.offer_snapshot(request.snapshot.header.last_index, _chunks(requests, attachment))
+                else:
+                    attachment.applied(request.applied_index)
+        finally:
+            attachment.detach()
+
+    async def WatchLeadership(
+        self, request: consensus_pb2.WatchLeadershipRequest, context: Any
+    ) -> AsyncIterator[consensus_pb2.WatchLeadershipResponse]:
+        check_hello(request.hello, self._cluster_id)
+        yield consensus_pb2.WatchLeadershipResponse(hello=self._hello())
+        changes = aiter(self._engine.watch_leadership())
+        coming = asyncio.ensure_future(anext(changes))
+        try:
+            while True:
+                # Without a change, the state is repeated every second, so that a reader knows the age of the last contact.
+                await asyncio.wait([coming], timeout=CONTACT_S)
+                if coming.done():
+                    coming.result()
+                    coming = asyncio.ensure_future(anext(changes))
+                yield consensus_pb2.WatchLeadershipResponse(leadership=self._leadership(self._engine.leadership))
+        finally:
+            coming.cancel()
+
+    async def GetStatus(
+        self, request: consensus_pb2.ConsensusServiceGetStatusRequest, context: Any
+    ) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        view = self._engine.view
+        return consensus_pb2.ConsensusServiceGetStatusResponse(
+            cluster_id=view.cluster_id,
+            id=peer_to_proto(view.id),
+            state=self._engine.state,
+            leadership=self._leadership(self._engine.leadership),
+            stats=self._engine.stats(),
+            command_level=self._engine.command_level,
+            ticket_digest=self._tickets.digest_for(request.ticket_for),
+        )
+
+    async def GetConfiguration(
+        self, request: consensus_pb2.GetConfigurationRequest, context: Any
+    ) -> consensus_pb2.GetConfigurationResponse:
+        return await self._membership.get_configuration(request)
+
+    async def ChangeMember(self, request: consensus_pb2.ChangeMemberRequest, context: Any) -> consensus_pb2.ChangeMemberResponse:
+        return await self._membership.change_member(request)
+
+    async def TransferLeadership(
+        self, request: consensus_pb2.TransferLeadershipRequest, context: Any
+    ) -> consensus_pb2.TransferLeadershipResponse:
+        return await self._membership.transfer_leadership(request)
+
+    async def Bootstrap(self, request: consensus_pb2.BootstrapRequest, context: Any) -> consensus_pb2.BootstrapResponse:
+        return self._membership.bootstrap(request)
+
+    async def _welcome(self, requests: AsyncIterator[Any]) -> str:
+        """Returns the node ID of the sender."""
+        first = await _next(requests)
+        if first.WhichOneof("content") != "hello":
+            raise BadRequest("the first message of a stream must be Hello", field="hello")
+        check_hello(first.hello, self._cluster_id)
+        return str(first.hello.node.id)
+
+    def _leadership(self, leadership: Leadership) -> consensus_pb2.Leadership:
+        return leadership_to_proto(leadership, last_contact_s=self._engine.last_contact_s, commit_index=self._engine.view.commit_index)
+
+
+def _outcomes(decided: asyncio.Future[list[Outcome]], count: int, timeout_s: float) -> Sequence[Outcome]:
+    if decided.cancelled():
+        return [UnknownOutcome(f"not decided within {timeout_s:g} s")] * count
+    error = decided.exception()
+    if error is None:
+        return decided.result()
+    if not isinstance(error, RostraError):
+        raise error
+    return [error] * count
+
+
+def _proposal_results(proposals: Sequence[consensus_pb2.Proposal], outcomes: Sequence[Outcome]) -> consensus_pb2.ProposeResponse:
+    results = [
+        consensus_pb2.ProposalResult(sequence=proposal.sequence, index=outcome.index, term=outcome.term)
+        if isinstance(outcome, Committed)
+        else consensus_pb2.ProposalResult(sequence=proposal.sequence, error=detail_from_error(outcome))
+        for proposal, outcome in zip(proposals, outcomes, strict=True)
+    ]
+    return consensus_pb2.ProposeResponse(results=consensus_pb2.ProposalResults(results=results))
+
+
+class _LateResults:
+    """Results of proposals that another server forwarded for its catalog. There, a write is done when it is applied. So the new commit
+    index should arrive first, and the results go together."""
+
+    def __init__(self, answers: Answers[consensus_pb2.ProposeResponse]) -> None:
+        self._answers = answers
+        self._results: list[consensus_pb2.ProposalResult] = []
+        self._requests = 0
+
+    def add(self, response: consensus_pb2.ProposeResponse) -> None:
+        """Sends the results within ``LATE_S``."""
+        if not self._requests:
+            asyncio.get_running_loop().call_later(LATE_S, self._send)
+        self._results += response.results.results
+        self._requests += 1
+        if len(self._results) >= MAX_GROUP:
+            self._send()
+
+    def _send(self) -> None:
+        if self._requests:
+            results = consensus_pb2.ProposalResults(results=self._results)
+            self._answers.end(consensus_pb2.ProposeResponse(results=results), self._requests)
+        self._results, self._requests = [], 0
+
+
+async def _next(requests: AsyncIterator[Any]) -> Any:
+    try:
+        return await anext(requests)
+    except StopAsyncIteration:
+        raise BadRequest("the stream ended without a message", field="hello") from None
+
+
+def _groups(proposals: Any) -> list[list[consensus_pb2.Proposal]]:
+    """Groups consecutive proposals that differ only in their data. Each group is proposed and answered together."""
+    groups: list[list[consensus_pb2.Proposal]] = []
+    for proposal in proposals:
+        last = groups[-1][-1] if groups and len(groups[-1]) < MAX_GROUP else None
+        if last is not None and (last.only_in_term, last.level, last.forwarded, last.timeout_ms) == (
+            proposal.only_in_term,
+            proposal.level,
+            proposal.forwarded,
+            proposal.timeout_ms,
+        ):
+            groups[-1].append(proposal)
+        else:
+            groups.append([proposal])
+    return groups
+
+
+async def _chunks(requests: AsyncIterator[consensus_pb2.AttachRequest], attachment: Attachment) -> AsyncIterator[bytes]:
+    """The data of a snapshot, after its header. Reports of the applied index may arrive between the chunks. Raises ``BadRequest`` if a
+    chunk is missing or damaged, or if the stream ends before the last chunk."""
+    offset = 0
+    async for request in requests:
+        if request.WhichOneof("content") != "snapshot":
+            attachment.applied(request.applied_index)
+            continue
+        chunk = request.snapshot.chunk
+        if chunk.offset != offset or (chunk.data and zlib.crc32(chunk.data) != chunk.crc32):
+            raise BadRequest(f"the snapshot chunk at offset {chunk.offset} is out of place or damaged", field="snapshot.chunk")
+        offset += len(chunk.data)
+        if chunk.data:
+            yield chunk.data
+        if chunk.last:
+            return
+    raise BadRequest(f"the snapshot ends at offset {offset}, without its last chunk", field="snapshot.chunk")

@@ -1,0 +1,114 @@
+"""Tickets prove that a caller is a server, where certificates cannot (docs/design/doors.md, "Tickets").
+
+A server is whoever answers at the address of a server. Each call to another server carries a secret ticket that is valid only there. The
+receiver asks the servers that it knows, over its own connections, for the digests of their tickets, and compares.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import hashlib
+import hmac
+import logging
+import math
+import secrets
+import time
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, Final
+
+from grpc import aio
+
+from rostra.common.rpc.gate import Standing
+from rostra.consensus.core.model import PeerId
+from rostra.errors import RostraError
+from rostra.v1 import consensus_pb2
+
+log = logging.getLogger("rostra.consensus")
+
+TICKET_KEY: Final = "x-rostra-ticket"
+OLD_S: Final = 1.0
+"""After a server has answered as a version without tickets, calls without one are admitted for this long. Then it is asked again."""
+WARN_S: Final = 600.0
+"""Time between two warnings about such a server."""
+
+
+class Tickets:
+    """The tickets of this process. They end with it."""
+
+    def __init__(self) -> None:
+        self._secret = secrets.token_bytes(32)
+
+    def to(self, node_id: str) -> str:
+        """The ticket for calls to this node."""
+        return hmac.digest(self._secret, node_id.encode(), "sha256").hex()
+
+    def digest_for(self, node_id: str) -> bytes:
+        """What this node needs to recognise its ticket. It is no secret."""
+        return _digest(self.to(node_id))
+
+
+class TicketCheck:
+    """``servers`` returns the other servers of the datacenter. ``ask`` gets the status of one, with the digest for this node."""
+
+    def __init__(
+        self,
+        servers: Callable[[], Iterable[PeerId]],
+        ask: Callable[[PeerId], Awaitable[consensus_pb2.ConsensusServiceGetStatusResponse]],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._servers = servers
+        self._ask = ask
+        self._clock = clock
+        self._digests: dict[str, bytes] = {}
+        self._asking: dict[str, asyncio.Task[None]] = {}
+        self._old_at = -math.inf
+        self._warned_at = -math.inf
+
+    async def standing(self, context: Any) -> Standing:
+        """Whether the caller is a server. ``FOR_NOW``: it has no valid ticket, but it may be a running server that knows none."""
+        ticket = next((value for key, value in context.invocation_metadata() or () if key == TICKET_KEY), "")
+        digest, servers = _digest(ticket), {server.node_id: server for server in self._servers()}
+        self._digests = {node_id: known for node_id, known in self._digests.items() if node_id in servers}
+        if (standing := self._by_answers(digest)) is not Standing.NO:
+            return standing
+        waiting = {self._question_to(server) for server in servers.values()}
+        while waiting and standing is Standing.NO:
+            _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
+            standing = self._by_answers(digest)
+        return standing
+
+    def _by_answers(self, digest: bytes) -> Standing:
+        if digest in self._digests.values():
+            return Standing.YES
+        return Standing.FOR_NOW if self._clock() - self._old_at < OLD_S else Standing.NO
+
+    def _question_to(self, server: PeerId) -> asyncio.Task[None]:
+        """All callers share one question to each server. It outlives them, so that a caller who gave up is known at the next attempt."""
+        if server.node_id not in self._asking:
+            # An empty context: the question must not carry the token of the caller.
+            task = asyncio.create_task(self._learn(server), name=f"consensus: ticket of {server.node_id}", context=contextvars.Context())
+            task.add_done_callback(lambda _: self._asking.pop(server.node_id))
+            self._asking[server.node_id] = task
+        return self._asking[server.node_id]
+
+    async def _learn(self, server: PeerId) -> None:
+        try:
+            status = await self._ask(server)
+        except (RostraError, aio.UsageError):  # it is down, or this server stops
+            return
+        if status.id.node_id != server.node_id:
+            return
+        self._digests[server.node_id] = status.ticket_digest
+        if not status.ticket_digest:
+            self._old_at = self._clock()
+            if self._old_at - self._warned_at >= WARN_S:
+                self._warned_at = self._old_at
+                log.warning(
+                    "anyone who can connect to the server port can write to the log, until this older server is upgraded",
+                    extra={"peer": server.node_id},
+                )
+
+
+def _digest(ticket: str) -> bytes:
+    return hashlib.sha256(ticket.encode(errors="replace")).digest()

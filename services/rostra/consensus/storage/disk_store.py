@@ -1,0 +1,150 @@
+"""The durable log store: small writes go to a journal with one sync, and later to LMDB, many in one transaction.
+
+LMDB has the log as it was when the journal's present generation began, and the number of that generation. What came since is in the journal
+and in memory. A start brings it to LMDB. So does a clean stop: then older versions can open the folder too.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import random
+from collections.abc import Iterator, Sequence
+from itertools import takewhile
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from rostra.consensus.core.model import Entry, Recovered, SnapshotMeta, Write
+from rostra.consensus.storage.journal import Journal, read_records
+from rostra.consensus.storage.lmdb_store import JournalMark, LmdbStore, room_for
+from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
+
+JOURNAL_FILE: Final = "journal"
+JOURNAL_BYTES: Final = 1 << 20
+"""While a full journal is brought to LMDB, the next write waits."""
+
+_ENCODE = msgspec.msgpack.Encoder().encode
+_DECODE = msgspec.msgpack.Decoder(list[Write]).decode
+
+
+class DiskStore:
+    """One log in one folder, which it creates with mode 0700. A second process is refused."""
+
+    blocks = True
+
+    def __init__(self, folder: Path, *, journal_bytes: int = JOURNAL_BYTES) -> None:
+        self._path = folder / JOURNAL_FILE
+        self._journal_bytes = journal_bytes
+        self._failed = False
+        self._pending: list[Write] = []
+        self._pending_room = 0
+        self._recent: tuple[int, list[Entry]] = 0, []
+        """The entries that LMDB does not have yet, from this index on. Another thread reads them."""
+        self._tree = LmdbStore(folder, has_journal=True)
+        try:
+            self._replay()
+            self._journal = Journal(self._path, journal_bytes)
+        except BaseException as error:
+            self._tree.close()
+            if isinstance(error, OSError):
+                raise StorageFailed(f"{self._path}: {error}") from error
+            raise
+
+    def _replay(self) -> None:
+        """Brings to LMDB what a crash left in the journal. That is acknowledged already, so a server starts on a full disk too."""
+        self._tree.recover()
+        mark = self._tree.journal
+        if mark is None:
+            return
+        try:
+            writes = [write for record in read_records(self._path, mark.size, mark.generation) for write in _DECODE(record)]
+        except msgspec.MsgspecError as error:
+            raise StorageDamaged(f"{self._path} was not written by this version of rostra: {error}") from error
+        self._tree.perform_and_mark(writes, None, may_use_reserve=True)
+
+    @property
+    def latest_snapshot(self) -> SnapshotMeta | None:
+        return self._tree.latest_snapshot
+
+    @property
+    def room_bytes(self) -> float:
+        return self._tree.room_bytes
+
+    def recover(self) -> Recovered:
+        return self._tree.recover()
+
+    def entries(self, low: int, high: int) -> list[Entry]:
+        start, recent = self._recent
+        if not recent or high <= start:
+            return self._tree.entries(low, high)
+        before = self._tree.entries(low, start) if low < start else []
+        return before + recent[max(low - start, 0) : high - start]
+
+    def term(self, index: int) -> int:
+        return self.entries(index, index + 1)[0].term
+
+    def perform(self, writes: Sequence[Write]) -> None:
+        assert not self._failed, "a failed store is not written again"
+        if any(write.shrink for write in writes):
+            self._make_room(writes)
+        room = room_for(writes)
+        self._tree.require_room(self._pending_room + room)
+        data = _ENCODE(writes)
+        if not self._journal.has_room(len(data)) or any(write.snapshot is not None or write.compact_to for write in writes):
+            self._settle(writes)
+            return
+        try:
+            self._journal.append(data)
+        except OSError as error:
+            self._failed = True
+            raise StorageFailed(f"{self._path}: writing the log failed: {error}") from error
+        self._pending += writes
+        self._pending_room += room
+        for write in writes:
+            if write.entries:
+                self._remember(write.entries)
+
+    def _make_room(self, writes: Sequence[Write]) -> None:
+        """Compacts the log ahead of the entries that wait for room, and shrinks its file. A compaction after a restore must wait for it."""
+        self._tree.require_room(self._pending_room, may_use_reserve=True)
+        earlier = takewhile(lambda write: not write.restore, writes)
+        cuts = [Write(0, snapshot=write.snapshot, compact_to=write.compact_to) for write in earlier if write.snapshot is not None]
+        self._settle(cuts, may_use_reserve=True)
+        with self._noting_failure():
+            self._tree.shrink()
+
+    def _remember(self, entries: Sequence[Entry]) -> None:
+        """The entries replace all from the first one's index on."""
+        first, (start, recent) = entries[0].index, self._recent
+        if recent and first >= start:
+            recent[first - start :] = entries
+        else:
+            self._recent = first, list(entries)
+
+    def _settle(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
+        """Brings everything to LMDB, and begins the journal anew. After ``StorageFull``, everything is as before."""
+        mark = JournalMark(random.getrandbits(64), self._journal_bytes)
+        with self._noting_failure():
+            self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
+        self._journal.begin(mark.generation)
+        self._pending, self._pending_room, self._recent = [], 0, (0, [])
+
+    @contextlib.contextmanager
+    def _noting_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except StorageFailed:
+            self._failed = True
+            raise
+
+    def replace_configurations(self, data: bytes, snapshot: SnapshotMeta | None) -> None:
+        """As ``LmdbStore.replace_configurations``."""
+        self._tree.replace_configurations(data, snapshot)
+
+    def close(self) -> None:
+        if not self._failed:
+            with contextlib.suppress(StorageFull, StorageFailed):  # the journal has it
+                self._tree.perform(self._pending)
+        self._journal.close()
+        self._tree.close()

@@ -1,0 +1,111 @@
+"""The file of the log: an open LMDB environment, and its size on the disk.
+
+LMDB uses the pages of removed entries again, but never gives them back to the disk. Only a copy without them does that.
+
+All descriptors stay open. So writing the log never needs a new one, and continues while the process has none left.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import time
+import uuid
+from pathlib import Path
+from typing import Final
+
+import lmdb
+
+from rostra.common.durable import changing_folder
+
+SPARE_BYTES: Final = 1024**2
+"""A transaction takes at most so much of the file for pages without new entries."""
+OPEN_TRIES: Final = 5
+OPEN_PAUSE_S: Final = 0.05
+COPY: Final = "copy-"
+"""The start of the names of an unfinished copy and of its lock file."""
+
+
+class LmdbFile:
+    """The environment and its tables. Every method raises ``lmdb.Error`` or ``OSError`` if it fails."""
+
+    def __init__(self, path: Path, map_size: int, *, read_only: bool = False) -> None:
+        self._path = path
+        self._map_size = map_size
+        with contextlib.ExitStack() as opened:
+            self.environment = opened.enter_context(_open_environment(path, map_size, read_only=read_only))
+            self.meta, self.log, self.configurations = (
+                self.environment.open_db(name, create=not read_only) for name in (b"meta", b"log", b"configurations")
+            )
+            self._descriptor = os.open(path, os.O_RDONLY if read_only else os.O_RDWR)
+            opened.callback(os.close, self._descriptor)
+            self.page_size: int = self.environment.stat()["psize"]
+            self._opened = opened.pop_all()
+
+    def close(self) -> None:
+        """Closes the environment and the descriptors."""
+        self._opened.close()
+
+    @property
+    def size(self) -> int:
+        """The bytes up to the last page that LMDB has ever taken."""
+        return int(self.environment.info()["last_pgno"] + 1) * self.page_size
+
+    @property
+    def used_bytes(self) -> int:
+        """The part of ``size`` that holds the tables."""
+        with self.environment.begin() as transaction:
+            tables = [transaction.stat(table) for table in (self.meta, self.log, self.configurations)]
+        return int(sum(table["branch_pages"] + table["leaf_pages"] + table["overflow_pages"] for table in tables)) * self.page_size
+
+    def extend(self, room: int) -> None:
+        """Makes the file as long as the next transaction may need it. LMDB counts pages at the end that a transaction took and gave back,
+        but never writes them. Then the file would look as if it was cut short (``check``)."""
+        needed = self.size + room + SPARE_BYTES
+        if os.fstat(self._descriptor).st_size < needed:
+            os.ftruncate(self._descriptor, needed + SPARE_BYTES)
+            os.fsync(self._descriptor)
+
+    def shrink(self) -> LmdbFile | None:
+        """Puts a copy without the unused pages in the place of this file. The caller must use the copy from now on, and close this file.
+        Returns None, and changes nothing, if there is no room or no descriptor for the copy."""
+        path = self._path.with_name(f"{COPY}{uuid.uuid4().hex}")  # lmdb refuses a name under which this process has a file open
+        with contextlib.ExitStack() as change:
+            try:
+                change.enter_context(changing_folder(path.parent))
+                with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+                    self.environment.copyfd(file.fileno(), compact=True)
+                    os.fsync(file.fileno())
+                copy = LmdbFile(path, self._map_size)
+            except (OSError, lmdb.Error):
+                path.unlink(missing_ok=True)
+                _lock_of(path).unlink(missing_ok=True)
+                return None
+            # A crash between these two does no harm: the first process that opens a file fills its lock file anew.
+            path.replace(self._path)
+            _lock_of(path).replace(_lock_of(self._path))
+        copy._path = self._path
+        return copy
+
+
+def remove_copies(folder: Path) -> None:
+    """Removes what a crash has left of a copy."""
+    for path in folder.glob(f"{COPY}*"):
+        path.unlink()
+
+
+def _lock_of(path: Path) -> Path:
+    return path.with_name(f"{path.name}-lock")
+
+
+def _open_environment(path: Path, map_size: int, *, read_only: bool) -> lmdb.Environment:
+    """Opens the file, with several attempts. Opening may fail while another process, such as the check of the log, opens or closes the same
+    file (lmdb.h, "Caveats")."""
+    for tries_left in reversed(range(OPEN_TRIES)):
+        try:
+            return lmdb.open(str(path), subdir=False, map_size=map_size, max_dbs=4, mode=0o600, max_readers=16, readonly=read_only)
+        except lmdb.Error:
+            if not tries_left:
+                raise
+            time.sleep(OPEN_PAUSE_S)
+    raise AssertionError("unreachable")

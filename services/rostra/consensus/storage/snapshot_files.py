@@ -1,0 +1,104 @@
+"""Access to snapshots from the event loop. All file operations run in one named thread."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import TypeVar, TypeVarTuple
+
+from rostra.consensus.core.model import SnapshotMeta
+from rostra.consensus.storage.snapshots import SnapshotStore, SnapshotWriter
+from rostra.consensus.storage.storage import StorageDamaged, StorageFull
+
+Values = TypeVarTuple("Values")
+Result = TypeVar("Result")
+
+
+class SnapshotFiles:
+    """An asynchronous ``SnapshotStore``. Raises ``StorageFull`` if a write fails, whether for lack of room or of descriptors."""
+
+    def __init__(self, store: SnapshotStore) -> None:
+        self.store = store
+        self._thread = ThreadPoolExecutor(1, thread_name_prefix="consensus-snapshots")
+
+    async def read(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
+        """The data, in chunks."""
+        chunks = self.store.read(meta)
+        while (chunk := await self._in_thread(_next_chunk, chunks)) is not None:
+            yield chunk
+
+    async def save(self, meta: SnapshotMeta, chunks: AsyncIterator[bytes]) -> int:
+        """Writes a whole snapshot, and returns its size when it is durable. If this fails, the partial file is removed."""
+        writer = await self._open(self.store.create, meta)
+        try:
+            async for chunk in chunks:
+                await self._write(writer.write, chunk)
+            await self._write(writer.finish)
+        except BaseException:
+            writer.discard()
+            raise
+        return writer.offset
+
+    async def begin(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+        """Opens a snapshot. Resumes an interrupted one with the same description, unless its partial file is longer than ``size``."""
+        return await self._open(self._begin, meta, size)
+
+    def _begin(self, meta: SnapshotMeta, size: int) -> SnapshotWriter:
+        writer = self.store.create(meta, resume=True)
+        if writer.offset <= size:
+            return writer
+        writer.discard()  # the partial file already has the tail of the format, or invalid data after a crash
+        return self.store.create(meta)
+
+    async def write(self, writer: SnapshotWriter, chunk: bytes) -> None:
+        """Adds a chunk."""
+        await self._write(writer.write, chunk)
+
+    async def finish(self, writer: SnapshotWriter, size: int, checksum: int) -> None:
+        """Makes the snapshot durable. If its size or checksum is wrong, discards it and raises ``StorageDamaged``."""
+        if (writer.offset, writer.checksum) != (size, checksum):
+            await self._in_thread(writer.discard)
+            raise StorageDamaged("the received snapshot differs from the sent one: it must be sent again from the start")
+        await self._write(writer.finish)
+
+    async def discard_but(self, latest: SnapshotMeta, keeps_previous: bool) -> None:
+        """As ``SnapshotStore.discard_but``."""
+        await self._write(self.store.discard_but, latest, keeps_previous)
+
+    def close(self) -> None:
+        """Ends the thread after its current operation. Does not wait for it."""
+        self._thread.shutdown(wait=False, cancel_futures=True)
+
+    async def _open(self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
+        """Closes the file if the caller is cancelled while the thread opens it."""
+        opening = self._thread.submit(call, *values)
+        try:
+            return await asyncio.wrap_future(opening)
+        except asyncio.CancelledError:
+            opening.add_done_callback(_close)
+            raise
+        except OSError as error:
+            raise _full(error) from error
+
+    async def _write(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+        try:
+            return await self._in_thread(call, *values)
+        except OSError as error:
+            raise _full(error) from error
+
+    async def _in_thread(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+        return await asyncio.get_running_loop().run_in_executor(self._thread, call, *values)
+
+
+def _close(opened: Future[SnapshotWriter]) -> None:
+    if not opened.cancelled() and opened.exception() is None:
+        opened.result().pause()
+
+
+def _full(error: OSError) -> StorageFull:
+    return StorageFull(f"the snapshot could not be written: {error.strerror or error}")
+
+
+def _next_chunk(chunks: Iterator[bytes]) -> bytes | None:
+    return next(chunks, None)

@@ -1,0 +1,104 @@
+"""Input and output of an answerer: a ``Question``, and an ``Answer`` of RRsets that are not yet fitted into a message."""
+
+from __future__ import annotations
+
+import enum
+import random
+
+from msgspec import Struct, field
+
+from rostra.dns.core.choices import NO_CHOICES, Choices, Distance
+from rostra.dns.core.found_queries import FoundQueries
+from rostra.dns.core.names import Form
+from rostra.dns.core.records import Record
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.view_reader import ViewReader
+from rostra.dns.core.wire import Rcode, Request
+from rostra.dns.core.zone import Zone
+
+
+class ErrorCode(enum.IntEnum):
+    """The extended errors (RFC 8914 section 4) that this server sends."""
+
+    OTHER = 0
+    STALE_ANSWER = 3
+    NOT_READY = 14
+    PROHIBITED = 18
+    STALE_NXDOMAIN = 19
+    NOT_AUTHORITATIVE = 20
+    NOT_SUPPORTED = 21
+    NO_REACHABLE_AUTHORITY = 22
+
+
+class ExtendedError(Struct, frozen=True):
+    """The reason for an empty answer: a code for programs and a text for people."""
+
+    code: ErrorCode
+    text: str
+
+
+class Answer(Struct, frozen=True):
+    """RRsets. The answer section has ``answer`` first, in order, then some or all of ``choices``. ``owner`` owns the choices (empty: the
+    qname)."""
+
+    rcode: Rcode = Rcode.NOERROR
+    authoritative: bool = True
+    answer: tuple[Record, ...] = ()
+    choices: Choices = NO_CHOICES
+    distance: Distance | None = None
+    """Sorts ``choices`` by distance, nearest first. None: random order."""
+    owner: bytes = b""
+    limit: int = 0
+    """Maximum number of ``choices`` in the message, by policy; 0: all. Records that this limit drops do not count as truncation."""
+    authority: tuple[Record, ...] = ()
+    additional: tuple[Record, ...] = ()
+    error: ExtendedError | None = None
+    alias: tuple[bytes, ...] | None = None
+    """Target of the last CNAME in ``answer``, if it has yet to be followed."""
+    targets: tuple[tuple[bytes, ...], ...] = ()
+    """SRV targets that may be in our domains and whose addresses have yet to be added."""
+    outside: tuple[bytes, ...] | None = None
+    """The name outside of our domains that a recursor has yet to resolve, if there is one."""
+    is_cut: bool = False
+    """Whether the recursor's response was truncated."""
+    is_authentic: bool = False
+    """Whether a recursor has verified the signatures of all records (RFC 4035 section 3.2.3)."""
+    offers_recursion: bool = False
+    """Sets RA (recursion available) even if this client may not use recursion."""
+    is_cacheable: bool = True
+    """Whether the answer may be reused while all of its dependencies are current."""
+
+
+class Question(Struct, frozen=True):
+    """Input of an answerer. ``zone`` is None for a name outside of our domains; ``form`` has no meaning then."""
+
+    request: Request
+    labels: tuple[bytes, ...]
+    zone: Zone | None
+    form: Form
+    context: AnswerContext
+
+    @property
+    def qtype(self) -> int:
+        return self.request.qtype
+
+    @property
+    def view_reader(self) -> ViewReader:
+        return self.context.view_reader
+
+    @property
+    def settings(self) -> DnsSettings:
+        return self.context.settings
+
+
+class AnswerContext(Struct, frozen=True):
+    """Settings, domains and randomness, which all questions share, and the view reader of this question."""
+
+    settings: DnsSettings
+    zones: tuple[Zone, ...]
+    source: random.Random
+    view_reader: ViewReader
+    distance: Distance | None = None
+    """Distance to a node, if the nearest instances come first."""
+    found: FoundQueries = field(default_factory=dict)
+    """What the prepared queries found that this question needs."""

@@ -1,0 +1,60 @@
+"""Answers that several answerers share: negative answers, address records, and aliases."""
+
+from __future__ import annotations
+
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
+from rostra.dns.core.records import Record, name_record
+from rostra.dns.core.wire import Rcode, RRType
+from rostra.dns.core.zone import AddressRecords, Zone
+
+
+def zone_of(question: Question) -> Zone:
+    """Returns the zone of a question. The caller knows that the question is in a zone."""
+    assert question.zone is not None
+    return question.zone
+
+
+def no_data(question: Question, reason: str = "") -> Answer:
+    """Returns NODATA: the name exists, but has no records of the type asked (RFC 2308 section 2.2)."""
+    return _negative(question, Rcode.NOERROR, reason)
+
+
+def no_name(question: Question, reason: str, code: ErrorCode = ErrorCode.OTHER) -> Answer:
+    """Returns NXDOMAIN: neither the name nor any name under it exists (RFC 2308 section 2.1, RFC 8020)."""
+    return _negative(question, Rcode.NXDOMAIN, reason, code)
+
+
+def empty_name(question: Question) -> Answer:
+    """Answers for a name that has names under it and no records of its own."""
+    if question.settings.compat.empty_names_nxdomain:
+        return no_name(question, "")
+    return no_data(question)
+
+
+def _negative(question: Question, rcode: Rcode, reason: str, code: ErrorCode = ErrorCode.OTHER) -> Answer:
+    soa = zone_of(question).soa(question.view_reader.serial())
+    return Answer(rcode, authority=(soa,), error=ExtendedError(code, reason) if reason else None)
+
+
+def address_bodies(addresses: AddressRecords, qtype: int) -> tuple[bytes, ...]:
+    """Returns the address records for a question of type ``qtype``. ANY gets both address families."""
+    match qtype:
+        case RRType.A:
+            return addresses.a
+        case RRType.AAAA:
+            return addresses.aaaa
+        case RRType.ANY:
+            return addresses.bodies
+        case _:
+            return ()
+
+
+def records_of(bodies: tuple[bytes, ...], owner: bytes = b"") -> tuple[Record, ...]:
+    """Gives the records with these bodies the owner ``owner`` (empty: the qname)."""
+    return tuple(Record(owner, body) for body in bodies)
+
+
+def alias_to(addresses: AddressRecords, ttl_s: float) -> Answer:
+    """Returns a CNAME to the host name that the catalog has instead of an IP address."""
+    record = name_record(RRType.CNAME, b"", addresses.host, ttl_s)
+    return Answer(answer=(record,), alias=addresses.host_labels)

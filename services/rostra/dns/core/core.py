@@ -1,0 +1,240 @@
+"""The DNS core, without I/O: parses a message, finds the answer, fits it into a response, and caches responses.
+
+The cache key is the question's own bytes without the ID. A cached response is valid while all of its dependencies are current. The
+check is skipped within one *epoch*, in which no view has changed.
+
+If the records can be in several orders, a message that arrives alone gets a new random order. For messages that arrive together, the
+cache keeps up to ``ROTATION`` orders and returns them in turn; one in ``RENEWAL`` responses replaces its order by a new one.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.dns.core.answer import Answer, AnswerContext, ErrorCode, ExtendedError
+from rostra.dns.core.answers import answer_request
+from rostra.dns.core.choices import Distance
+from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, MissingQuery
+from rostra.dns.core.message import allowance_of, fit, truncated
+from rostra.dns.core.names import datacenter_of
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.view_reader import Dependency, GetView, MissingView, ViewReader
+from rostra.dns.core.wire import Rcode, Request, Transport, parse_request
+from rostra.dns.core.zone import UnusableAddress, Zone, find_zone
+
+ROTATION: Final = 64
+RENEWAL: Final = 17
+_MAX_KEY: Final = 320
+"""Responses to longer questions are not cached. A name of 255 bytes with EDNS and a client subnet is shorter."""
+_OVERHEAD: Final = 768
+"""Memory of a cache entry besides the response, in bytes; this includes the question. The response for a name that does not exist is a
+tenth of that."""
+
+
+class OutsideName(Struct, frozen=True):
+    """A recursor has to resolve a name outside of our domains, and the client may use the recursors. ``answer`` has the records found so
+    far, ``size`` is the largest response in bytes that the client accepts."""
+
+    request: Request
+    labels: tuple[bytes, ...]
+    answer: Answer
+    size: int
+
+
+class OtherDatacenter(Struct, frozen=True):
+    """The name is in another known datacenter; the views of that datacenter answer it."""
+
+    datacenter: str
+
+
+Outcome: TypeAlias = bytes | MissingView | MissingQuery | OutsideName | OtherDatacenter | None
+"""The response, or what has to happen first: read views, execute a prepared query, ask a recursor, or ask another datacenter. None: the
+message is dropped, because it deserves no response."""
+
+
+class _CachedAnswer:
+    """The cached responses to one question, without their ID. ``size`` is the most memory that they can take, in bytes."""
+
+    __slots__ = ("_compose", "_dependencies", "_orders", "_turn", "epoch", "only", "size")
+
+    def __init__(self, dependencies: tuple[Dependency, ...], first: bytes, compose: Callable[[], bytes] | None) -> None:
+        self.epoch = 0
+        self.only = first if compose is None else None
+        """The response, if its records have only one order."""
+        self.size = _OVERHEAD + len(first) * (ROTATION if compose else 1)
+        self._dependencies = dependencies
+        self._compose = compose
+        self._orders = [first]
+        self._turn = 0
+
+    def is_current(self, get_view: GetView) -> bool:
+        for dependency in self._dependencies:  # noqa: SIM110 - a generator costs more than the check itself
+            if not dependency.is_current(get_view):
+                return False
+        return True
+
+    def next(self, *, anew: bool) -> bytes:
+        """Returns the next response. Its order is new if ``anew`` is set, if fewer than ``ROTATION`` orders are cached, or if this one is
+        due for renewal."""
+        if self._compose is None:
+            return self._orders[0]
+        self._turn = turn = self._turn + 1
+        index = turn % ROTATION
+        if index >= len(self._orders):
+            self._orders.append(self._compose())
+            return self._orders[-1]
+        if anew or turn % RENEWAL == 0:
+            self._orders[index] = self._compose()
+        return self._orders[index]
+
+
+class _AnswerCache:
+    """Cached responses by question, in two halves of bounded size. When the young half is full, it becomes the old half, and the entries
+    of the previous old half are dropped. A hit moves an entry to the young half."""
+
+    def __init__(self, max_bytes: int) -> None:
+        self._half = max_bytes // 2
+        self._young: dict[bytes, _CachedAnswer] = {}
+        self._old: dict[bytes, _CachedAnswer] = {}
+        self._size = 0
+
+    def get(self, key: bytes) -> _CachedAnswer | None:
+        found = self._young.get(key)
+        if found is None and (found := self._old.get(key)) is not None:
+            self.put(key, found)
+        return found
+
+    def put(self, key: bytes, finished: _CachedAnswer) -> None:
+        held = self._young.get(key)
+        self._size += finished.size - (held.size if held else 0)
+        self._young[key] = finished
+        if self._size > self._half:
+            self._old, self._young, self._size = self._young, {}, 0
+
+
+class Core:
+    """Answers messages from views. The argument ``recursion`` says whether the client of a message may use recursors."""
+
+    def __init__(self, settings: DnsSettings, source: random.Random, knows: Callable[[str], bool] = lambda _datacenter: False) -> None:
+        """``knows`` returns whether another datacenter can be reached, by name."""
+        self.settings = settings
+        self._knows = knows
+        self._source = source
+        domains = [settings.domain] + ([settings.alt_domain] if settings.alt_domain.strip(".") else [])
+        self.unusable: list[UnusableAddress] = []
+        """Addresses that were left out of answers. The caller reports and clears them."""
+        self.zones = tuple(Zone(domain, settings, self.unusable) for domain in domains)
+        """The domain, then the alternative one."""
+        self._cache = _AnswerCache(settings.max_cached_bytes)
+        self._distance: Distance | None = None
+
+    def prefer_near(self, distance: Distance | None) -> None:
+        """Sorts instances by ``distance`` from now on, nearest first; None: random order."""
+        self._distance = distance
+        self._cache = _AnswerCache(self.settings.max_cached_bytes)
+
+    def respond(
+        self,
+        message: bytes,
+        transport: Transport,
+        get_view: GetView,
+        *,
+        recursion: bool = False,
+        cut_off: bool = False,
+        epoch: int = 0,
+        alone: bool = True,
+        found: FoundQueries = NO_QUERIES,
+    ) -> Outcome:
+        """Returns the response to ``message``, or what has to happen first. ``found`` is what prepared queries found for this message.
+
+        ``epoch`` is the same number for messages between which no view can have changed; 0: unknown. ``alone``: the message did not arrive
+        together with others. ``cut_off``: no leader is known, so the answer may be old.
+        """
+        is_plain = transport is Transport.UDP and not recursion and not cut_off
+        key = message[2:] if is_plain else message[2:] + _variant(transport, recursion, cut_off)
+        finished = self._cache.get(key)
+        if finished is not None and ((epoch and finished.epoch == epoch) or finished.is_current(get_view)):
+            finished.epoch = epoch
+            return message[:2] + (finished.only or finished.next(anew=alone))
+        request = parse_request(message)
+        if request is None:
+            return None
+        fault = self._fault(request)
+        if fault is not None:
+            return self._fit(request, Answer(fault, authoritative=False), transport, recursion)
+        datacenter = self._datacenter_of(request)
+        if datacenter and self._knows(datacenter):
+            return OtherDatacenter(datacenter)
+        view_reader = ViewReader(get_view)
+        try:
+            answer = answer_request(request, AnswerContext(self.settings, self.zones, self._source, view_reader, self._distance, found))
+        except (MissingView, MissingQuery) as missing:
+            return missing
+        if cut_off and answer.authoritative:
+            answer = replace(answer, error=_stale(answer))
+        if answer.outside is not None and recursion and request.recursion_desired:
+            return OutsideName(request, answer.outside, answer, allowance_of(request, transport, self.settings).size)
+        response = self._fit(request, answer, transport, recursion)
+        if answer.is_cacheable and not datacenter and len(key) <= _MAX_KEY:
+            compose = partial(self._compose, request, answer, transport, recursion) if len(answer.choices) > 1 else None
+            self._cache.put(key, _CachedAnswer(tuple(view_reader.dependencies), response[2:], compose))
+        return response
+
+    def fail(self, message: bytes, transport: Transport, error: ExtendedError, *, recursion: bool = False) -> bytes | None:
+        """Returns SERVFAIL with the reason ``error``; None if no response is due."""
+        request = parse_request(message)
+        if request is None:
+            return None
+        return self._fit(request, Answer(Rcode.SERVFAIL, authoritative=False, error=error), transport, recursion)
+
+    def complete(self, outside: OutsideName, answer: Answer, transport: Transport) -> bytes:
+        """Returns the response to a question that a recursor has resolved."""
+        return self._fit(outside.request, answer, transport, recursion=True)
+
+    def truncated(self, message: bytes) -> bytes | None:
+        """Returns an empty response with TC, so that the client asks again over TCP; None if no response is due."""
+        request = parse_request(message)
+        if request is None or request.fault is not Rcode.NOERROR:
+            return None
+        return truncated(request, self.settings)
+
+    def _datacenter_of(self, request: Request) -> str:
+        """Returns the other datacenter that the name is in, known or not; empty if it is in none."""
+        zone = find_zone(self.zones, request.labels)
+        if zone is None:
+            return ""
+        datacenter = datacenter_of(request.labels[: len(request.labels) - len(zone.labels)])
+        return datacenter if datacenter != self.settings.datacenter.lower() else ""
+
+    def _fault(self, request: Request) -> Rcode | None:
+        if request.fault is not Rcode.NOERROR:
+            return request.fault
+        if request.edns is not None and request.edns.version and not self.settings.compat.lenient_questions:
+            return Rcode.BADVERS
+        return None
+
+    def _compose(self, request: Request, answer: Answer, transport: Transport, recursion: bool) -> bytes:
+        return self._fit(request, answer, transport, recursion)[2:]
+
+    def _fit(self, request: Request, answer: Answer, transport: Transport, recursion: bool) -> bytes:
+        allowance = allowance_of(request, transport, self.settings)
+        return fit(request, answer, allowance, self.settings, self._source, recursion=recursion)
+
+
+def _stale(answer: Answer) -> ExtendedError:
+    """Returns the extended error for an answer that may be old (RFC 8914 sections 4.4 and 4.20). Its text includes the answer's own
+    error."""
+    code = ErrorCode.STALE_NXDOMAIN if answer.rcode is Rcode.NXDOMAIN else ErrorCode.STALE_ANSWER
+    return ExtendedError(code, f"{answer.error.text}; no leader is known" if answer.error else "no leader is known")
+
+
+def _variant(transport: Transport, recursion: bool, cut_off: bool) -> bytes:
+    """Returns a suffix of the cache key that separates different responses to the same bytes. It cannot collide with another question,
+    because a question with bytes after its end is never cached."""
+    return b"%d%d%d" % (transport is Transport.TCP, recursion, cut_off)

@@ -1,0 +1,109 @@
+"""Explains whether DNS answers contain an instance, and if not, why. The answers use the same selection (``service_answers``)."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from msgspec import Struct
+
+from rostra.common.model.catalog import ServiceInstance
+from rostra.common.model.topics import Entry
+from rostra.common.views.view import View
+from rostra.dns.core.names import ServiceName, read_form
+from rostra.dns.core.service_answers import find_service, select
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.view_reader import ViewReader
+from rostra.dns.core.wire import TCP_SIZE, pack_name, split_name
+from rostra.dns.core.zone import InstanceRecords, LeftOut, Zone
+
+_LARGEST_RRSET: Final = TCP_SIZE - 512
+"""A larger RRset may not fit into a message with a long question."""
+
+
+class Explanation(NamedTuple):
+    """``answered``: answers can contain the instance. ``reason`` says why none does, or else why not every answer does; empty: every answer
+    does. ``dns.proto`` lists the reasons."""
+
+    answered: bool
+    reason: str = ""
+    detail: str = ""
+
+
+HIDDEN: Final = Explanation(False, "hidden")
+NO_NAME: Final = Explanation(False, "name")
+
+
+def is_askable(service: str, view_reader: ViewReader, datacenter: str) -> bool:
+    """Whether a DNS question can name the service. A question has no upper case, and the text before its last dot is a tag."""
+    labels = (*(label.lower() for label in split_name(service)), b"service")
+    form = read_form(labels, datacenter) if pack_name(labels) else None
+    return isinstance(form, ServiceName) and not form.tag and find_service(view_reader, form.service) == service
+
+
+class _Service(Struct, frozen=True):
+    """What decides whether every answer contains an instance."""
+
+    usable: int
+    types: Mapping[str, bool]
+    """For A and AAAA, whether some usable instance has such an address."""
+    limit: str
+    """Why no answer contains all usable instances; empty: it does."""
+    has_weights: bool
+    """Whether some usable instance has a weight."""
+    srv_records: Mapping[bytes, int]
+    """How many usable instances have the same SRV record."""
+
+
+def explain(entry: Entry, view: View, zone: Zone, settings: DnsSettings) -> Explanation:
+    """Explains an entry of ``view``, the view of a service."""
+    records, instance = view.fragment(entry, zone.instance), entry.value
+    assert isinstance(instance, ServiceInstance)
+    match records.left_out:
+        case None:
+            service = view.memo(("dns: explained", zone), lambda: _describe(view, zone, settings))
+            return Explanation(True, *_why_not_always(records, service))
+        case LeftOut.NO_ADDRESS:
+            return Explanation(False, records.left_out.value, instance.service.address or instance.node.address)
+        case _:
+            worst = next(check for check in instance.checks if check.status is instance.status)
+            return Explanation(False, records.left_out.value, worst.check_id)
+
+
+def count_answered(view: View, zone: Zone, seen: View) -> int:
+    """Returns how many of the instances in ``seen`` answers can contain."""
+    if seen is view:
+        return len(select(view, zone).usable)
+    return sum(records.left_out is None and entry.key in seen for entry, records in view.rendered(zone.instance))
+
+
+def _describe(view: View, zone: Zone, settings: DnsSettings) -> _Service:
+    usable = select(view, zone).usable
+    v4 = {body for instance in usable for body in instance.addresses.a}
+    v6 = {body for instance in usable for body in instance.addresses.aaaa}
+    srv_records = Counter(instance.srv.body for instance in usable if instance.srv)
+    limit = ""
+    if 0 < settings.a_record_limit < max(len(v4), len(v6)):
+        limit = f"an answer has at most {settings.a_record_limit} addresses (dns_config.a_record_limit)"
+    elif sum(map(len, srv_records)) + 2 * len(srv_records) > _LARGEST_RRSET:
+        limit = f"an answer has at most {TCP_SIZE} bytes"
+    has_weights = any(instance.weight for instance in usable)
+    return _Service(len(usable), {"A": bool(v4), "AAAA": bool(v6)}, limit, has_weights, srv_records)
+
+
+def _why_not_always(records: InstanceRecords, service: _Service) -> tuple[str, str]:
+    """Returns the reason and the detail for a usable instance."""
+    addresses = records.addresses
+    if addresses.host:
+        return ("host_name", "") if service.usable > 1 else ("", "")
+    for qtype, bodies in (("A", addresses.a), ("AAAA", addresses.aaaa)):
+        if service.types[qtype] and not bodies:
+            return "address_type", qtype
+    if not records.weight and service.has_weights:
+        return "weight", ""
+    if service.limit:
+        return "limit", service.limit
+    if records.srv and service.srv_records[records.srv.body] > 1:
+        return "same_address", ""
+    return "", ""

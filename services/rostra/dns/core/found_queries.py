@@ -1,0 +1,37 @@
+"""What prepared queries found, as input of an answer. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from types import MappingProxyType
+from typing import Any, Final, TypeAlias
+
+from rostra.common.model.catalog import ServiceInstance
+
+
+@dataclass(frozen=True, slots=True)
+class FoundQuery:
+    """The instances that a query found. With ``is_sorted``, answers keep their order. ``ttl_s`` is the TTL of the query; None: that of the
+    settings. Several questions can share the object, and ``kept`` has what their answers have in common."""
+
+    service: str
+    datacenter: str
+    instances: Sequence[ServiceInstance]
+    ttl_s: float | None = None
+    is_sorted: bool = False
+    kept: dict[object, Any] = field(default_factory=dict, compare=False)
+
+
+FoundQueries: TypeAlias = Mapping[str, FoundQuery | None]
+"""By the name in the question. None: there is no such query."""
+
+NO_QUERIES: Final[FoundQueries] = MappingProxyType({})
+
+
+class MissingQuery(Exception):
+    """The answer needs a prepared query that has yet to be executed. The caller executes it, and then asks again."""
+
+    def __init__(self, query: str) -> None:
+        super().__init__(query)
+        self.query = query

@@ -1,0 +1,100 @@
+"""Answers about the zone itself: its apex, its name servers, names without records of their own, and questions that are refused."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from rostra.common.model.catalog import CONSUL_SERVICE, Node, ServiceInstance
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
+from rostra.dns.core.choices import Choice, distinct
+from rostra.dns.core.common_answers import address_bodies, empty_name, no_data, no_name, records_of, zone_of
+from rostra.dns.core.names import Apex, EmptyName, NameServer, UnknownName
+from rostra.dns.core.records import Record, name_record
+from rostra.dns.core.wire import CLASS_ANY, CLASS_IN, META_TYPES, Rcode, RRType
+
+MAX_NAME_SERVERS: Final = 3
+_HOST_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", re.IGNORECASE)
+
+
+def answer_class(question: Question) -> Answer | None:
+    """Refuses every class except IN."""
+    if question.request.qclass in (CLASS_IN, CLASS_ANY) or question.settings.compat.lenient_questions:
+        return None
+    return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is served"))
+
+
+def answer_meta(question: Question) -> Answer | None:
+    """Refuses zone transfers, and answers NOTIMP to other meta types (RFC 6895 section 3.1)."""
+    if question.qtype in (RRType.AXFR, RRType.IXFR):
+        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.PROHIBITED, "zone transfers are not served"))
+    if question.qtype in META_TYPES or question.qtype == RRType.OPT:
+        return Answer(Rcode.NOTIMP, authoritative=False)
+    return None
+
+
+def answer_outside(question: Question) -> Answer | None:
+    """Answers REFUSED for names of other domains. ``outside`` lets a recursor resolve the name instead."""
+    if question.zone is not None:
+        return None
+    error = ExtendedError(ErrorCode.NOT_AUTHORITATIVE, "outside of the domains served here")
+    return Answer(Rcode.REFUSED, authoritative=False, error=error, outside=question.labels)
+
+
+def answer_apex(question: Question) -> Answer | None:
+    """Gives SOA and NS of the zone, with the addresses of the name servers."""
+    everywhere = question.settings.compat.apex_records_everywhere and question.qtype in (RRType.SOA, RRType.NS)
+    if not isinstance(question.form, Apex) and not everywhere:
+        return None
+    zone = zone_of(question)
+    soa = zone.soa(question.view_reader.serial())
+    match question.qtype:
+        case RRType.SOA:
+            servers, glue = _name_servers(question, soa.owner)
+            return Answer(answer=(soa,), authority=servers, additional=glue, is_cacheable=False)
+        case RRType.NS:
+            servers, glue = _name_servers(question, soa.owner)
+            return Answer(answer=servers, additional=glue, is_cacheable=False) if servers else no_data(question)
+        case RRType.ANY if not question.settings.compat.empty_names_nxdomain:
+            servers, glue = _name_servers(question, soa.owner)
+            return Answer(answer=(soa, *servers), additional=glue, is_cacheable=False)
+        case _:
+            return empty_name(question)
+
+
+def answer_name_server(question: Question) -> Answer | None:
+    """Gives the addresses of the servers for ``ns``, the primary name server in the SOA record."""
+    if not isinstance(question.form, NameServer):
+        return None
+    zone = zone_of(question)
+    bodies = [body for node in _servers(question) for body in address_bodies(zone.node(node).addresses, question.qtype)]
+    if not bodies or question.settings.compat.empty_names_nxdomain:
+        return empty_name(question)
+    return Answer(choices=distinct(Choice(body) for body in bodies))
+
+
+def answer_empty_name(question: Question) -> Answer | None:
+    """Answers for names that have names under them and no records of their own."""
+    return empty_name(question) if isinstance(question.form, EmptyName) else None
+
+
+def answer_unknown(question: Question) -> Answer | None:
+    """Answers NXDOMAIN for names that no node, service or address can have."""
+    return no_name(question, question.form.reason) if isinstance(question.form, UnknownName) else None
+
+
+def _servers(question: Question) -> list[Node]:
+    view = question.view_reader.view(Topic(TopicKind.SERVICE, CONSUL_SERVICE))
+    return [instance.node for instance in view.values() if isinstance(instance, ServiceInstance)]
+
+
+def _name_servers(question: Question, owner: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:
+    """Returns NS records of at most three servers, chosen at random each time, and their addresses. Leaves out servers whose name is not a
+    valid host name."""
+    zone = zone_of(question)
+    named = [node for node in _servers(question) if _HOST_LABEL.fullmatch(node.name) and zone.node_name(node.name)]
+    chosen = question.context.source.sample(named, min(MAX_NAME_SERVERS, len(named)))
+    servers = tuple(name_record(RRType.NS, owner, zone.node_name(node.name), question.settings.node_ttl_s) for node in chosen)
+    glue = (records_of(zone.node(node).addresses.bodies, zone.node_name(node.name)) for node in chosen)
+    return servers, tuple(record for records in glue for record in records)

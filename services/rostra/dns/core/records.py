@@ -1,0 +1,125 @@
+"""Resource records as bytes. dnslib packs each record once, and any number of answers share the bytes."""
+
+from __future__ import annotations
+
+import re
+import struct
+from collections.abc import Iterator, Mapping
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import Final, NamedTuple
+
+import dnslib
+from dnslib.label import DNSBuffer, DNSLabel
+
+from rostra.dns.core.settings import SoaSettings
+from rostra.dns.core.wire import CLASS_IN, RRType, pack_name, split_name
+
+_HEAD: Final = struct.Struct("!HHIH")
+_TTL: Final = slice(4, 8)
+"""Position of the TTL in a body."""
+_HOST_NAME: Final = re.compile(r"(?!-)[A-Za-z0-9_.-]+")
+_MAX_TTL: Final = 2**31 - 1
+_MAX_STRING: Final = 255
+_MAX_TEXT: Final = 32_768
+PLAIN_VALUE_PREFIX: Final = "rfc1035-"
+"""The TXT record of node metadata has ``key=value`` (RFC 1464). If the key has this prefix, it has the value alone."""
+
+
+class Record(NamedTuple):
+    """``owner`` is a packed name, empty for the qname. ``body`` is the rest of the record.
+
+    ``target`` is the name at the end of ``body``, if there is one; a later owner with the same name may point to it. Names in bodies are
+    not compressed: RFC 2782 forbids it for SRV, and a body without pointers does not depend on its position in the message.
+    """
+
+    owner: bytes
+    body: bytes
+    target: bytes = b""
+
+
+def make_body(rrtype: RRType, ttl_s: float, rdata: bytes) -> bytes:
+    """Packs type, class, TTL and data."""
+    return _HEAD.pack(rrtype, CLASS_IN, min(int(ttl_s), _MAX_TTL), len(rdata)) + rdata
+
+
+def with_ttl_of(body: bytes, other: bytes) -> bytes:
+    """Returns ``body`` with the TTL of the record ``other``."""
+    return body[: _TTL.start] + other[_TTL] + body[_TTL.stop :]
+
+
+def address_body(address: IPv4Address | IPv6Address, ttl_s: float) -> bytes:
+    """Returns the body of an A or AAAA record, by the family of the address."""
+    if address.version == 4:
+        return make_body(RRType.A, ttl_s, _packed(dnslib.A(str(address))))
+    return make_body(RRType.AAAA, ttl_s, _packed(dnslib.AAAA(tuple(address.packed))))
+
+
+def name_record(rrtype: RRType, owner: bytes, target: bytes, ttl_s: float) -> Record:
+    """Returns a CNAME, NS or PTR record."""
+    return Record(owner, make_body(rrtype, ttl_s, target), target)
+
+
+def srv_body(target: bytes, *, port: int, weight: int, ttl_s: float) -> bytes:
+    """Returns the body of an SRV record. The priority is always 1, as in Consul."""
+    return make_body(RRType.SRV, ttl_s, _packed(dnslib.SRV(1, weight, port, _label(target))))
+
+
+def soa_record(owner: bytes, serial: int, timers: SoaSettings) -> Record:
+    """Returns an SOA record. The primary name server is ``ns``, and the mailbox is ``hostmaster``, both in the zone ``owner``."""
+    zone = _label(owner).label
+    counters = (serial & 0xFFFFFFFF, timers.refresh_s, timers.retry_s, timers.expire_s, timers.min_ttl_s)
+    rdata = dnslib.SOA(DNSLabel((b"ns", *zone)), DNSLabel((b"hostmaster", *zone)), counters)
+    return Record(owner, make_body(RRType.SOA, timers.min_ttl_s, _packed(rdata)))
+
+
+def txt_bodies(meta: Mapping[str, str], ttl_s: float) -> tuple[bytes, ...]:
+    """Returns one TXT record for each entry of ``meta``. A text over 255 bytes becomes several strings of one record. A text over 32 KiB is
+    cut."""
+    return tuple(make_body(RRType.TXT, ttl_s, _packed(dnslib.TXT(list(_strings(key, value))))) for key, value in meta.items())
+
+
+def _strings(key: str, value: str) -> Iterator[bytes]:
+    text = (value if key.lower().startswith(PLAIN_VALUE_PREFIX) else f"{key}={value}").encode()[:_MAX_TEXT]
+    for start in range(0, max(len(text), 1), _MAX_STRING):
+        yield text[start : start + _MAX_STRING]
+
+
+def _packed(rdata: dnslib.RD) -> bytes:
+    """Packs record data with uncompressed names, see ``_Uncompressed``."""
+    buffer = _Uncompressed()
+    rdata.pack(buffer)
+    return bytes(buffer.data)
+
+
+class _Uncompressed(DNSBuffer):  # type: ignore[misc]
+    """A buffer that writes every name without compression."""
+
+    def encode_name(self, name: DNSLabel) -> None:
+        self.encode_name_nocompress(name)
+
+
+def _label(packed: bytes) -> DNSLabel:
+    """Converts a packed name into dnslib's type."""
+    labels, start = [], 0
+    while size := packed[start]:
+        labels.append(packed[start + 1 : start + 1 + size])
+        start += 1 + size
+    return DNSLabel(tuple(labels))
+
+
+def host_labels(text: str) -> tuple[bytes, ...]:
+    """Returns the labels of the host name ``text``. Returns no labels if it is something else, such as a URL, an address with a port, or a
+    malformed address. A host name is what resolvers accept: letters, digits, hyphens and underscores, and a last label that is not a number
+    (RFC 1123 section 2.1)."""
+    labels = split_name(text)
+    is_host_name = labels and _HOST_NAME.fullmatch(text) and not labels[-1].isdigit() and pack_name(labels)
+    return labels if is_host_name else ()
+
+
+def parse_address(text: str) -> IPv4Address | IPv6Address | None:
+    """Returns the IP address in ``text``, or None if it is not an IP address. Drops an IPv6 zone (``%eth0``), which records cannot
+    contain."""
+    try:
+        return ip_address(text.partition("%")[0])
+    except ValueError:
+        return None

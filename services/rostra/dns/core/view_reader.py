@@ -1,0 +1,105 @@
+"""Reads the views for one answer, and records the dependencies of that answer, so that it can be cached."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.topics import SERVICES, Entry, Topic
+from rostra.common.views.view import View
+
+GetView: TypeAlias = Callable[[Topic], View | None]
+"""Returns the current view of a topic, or None while the view has no snapshot."""
+
+LARGE: Final = 500
+"""Maximum number of entries that are rendered at once; this takes a few milliseconds at most."""
+
+
+class MissingView(Exception):
+    """The answer needs views that this process does not have, or views with many entries that ``render`` has not rendered yet. The caller
+    gets the views, renders them in slices if ``render`` is set, and then asks again."""
+
+    def __init__(self, topics: Sequence[Topic], render: Callable[[Entry], object] | None = None) -> None:
+        super().__init__(topics)
+        self.topics = tuple(topics)
+        self.render = render
+
+
+class ViewDependency(Struct, frozen=True):
+    """The answer depends on a whole view. ``loads`` and ``index`` identify its state. There is no reference to the view, so that the hub
+    can release it."""
+
+    topic: Topic
+    loads: int
+    index: int
+
+    def is_current(self, get_view: GetView) -> bool:
+        view = get_view(self.topic)
+        return view is not None and view.loads == self.loads and view.index == self.index
+
+
+class EntryDependency(Struct, frozen=True):
+    """The answer depends on one entry of a topic, or on its absence."""
+
+    topic: Topic
+    key: str
+    entry: Entry | None
+
+    def is_current(self, get_view: GetView) -> bool:
+        view = get_view(self.topic)
+        return view is not None and view.get(self.key) is self.entry
+
+
+Dependency: TypeAlias = ViewDependency | EntryDependency
+
+
+class ViewReader:
+    """Reads views and records them in ``dependencies``."""
+
+    def __init__(self, get_view: GetView) -> None:
+        self._get_view = get_view
+        self.dependencies: list[Dependency] = []
+
+    def view(self, topic: Topic) -> View:
+        """Returns the view of a topic. Raises ``MissingView`` if this process does not have it."""
+        view = self._get(topic)
+        self.dependencies.append(ViewDependency(topic, view.loads, view.index))
+        return view
+
+    def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
+        """Returns the view of a topic. Also raises ``MissingView`` if more than ``LARGE`` entries have yet to be rendered."""
+        view = self.view(topic)
+        if view.missing(render) > LARGE:
+            raise MissingView((topic,), render)
+        return view
+
+    def views(self, topics: Sequence[Topic]) -> list[View]:
+        """Returns the views of several topics. Raises one ``MissingView`` for all that this process does not have."""
+        missing = [topic for topic in topics if self._get_view(topic) is None]
+        if missing:
+            raise MissingView(missing)
+        return [self.view(topic) for topic in topics]
+
+    def entry(self, topic: Topic, key: str) -> Entry | None:
+        """Returns one entry of a topic, or None. Raises ``MissingView`` if this process does not have the topic."""
+        entry = self._get(topic).get(key)
+        self.dependencies.append(EntryDependency(topic, key, entry))
+        return entry
+
+    def knows(self, topic: Topic, key: str) -> bool:
+        """Whether a topic has an entry. Records no dependency: use it only if the answer also depends on something that changes with
+        this."""
+        return key in self._get(topic)
+
+    def serial(self) -> int:
+        """Returns the serial of the zone: the log index of the last change in the list of services. Records no dependency, because a
+        negative answer with a slightly older serial is as good."""
+        return max(1, self._get(SERVICES).index)
+
+    def _get(self, topic: Topic) -> View:
+        view = self._get_view(topic)
+        if view is None:
+            raise MissingView((topic,))
+        return view

@@ -1,0 +1,250 @@
+"""DNS messages as bytes: constants, names, and the parser for questions (RFC 1035 section 4, RFC 6891, RFC 7871).
+
+dnslib packs records (``rostra.dns.core.records``). Questions have a parser of their own, since a server reads nothing else. Every malformed
+case is handled in this module, and no compression pointer is ever followed. dnslib would take 20 µs for a question.
+"""
+
+from __future__ import annotations
+
+import enum
+import struct
+from typing import Final
+
+from msgspec import Struct
+
+HEADER: Final = struct.Struct("!HHHHHH")
+_TYPE_CLASS: Final = struct.Struct("!HH")
+_RECORD_HEAD: Final = struct.Struct("!HHIH")
+_OPTION_HEAD: Final = struct.Struct("!HH")
+
+HEADER_SIZE: Final = HEADER.size
+MAX_NAME: Final = 255
+MAX_LABEL: Final = 63
+UDP_SIZE: Final = 512
+TCP_SIZE: Final = 65535
+
+QR: Final = 0x8000
+AA: Final = 0x0400
+TC: Final = 0x0200
+RD: Final = 0x0100
+RA: Final = 0x0080
+AD: Final = 0x0020
+CD: Final = 0x0010
+OPCODE_MASK: Final = 0x7800
+DNSSEC_OK: Final = 0x8000
+
+CLASS_IN: Final = 1
+CLASS_ANY: Final = 255
+OPTION_CLIENT_SUBNET: Final = 8
+OPTION_EXTENDED_ERROR: Final = 15
+
+
+class RRType(enum.IntEnum):
+    """The types that this server handles. A question may have any other number."""
+
+    A = 1
+    NS = 2
+    CNAME = 5
+    SOA = 6
+    PTR = 12
+    TXT = 16
+    AAAA = 28
+    SRV = 33
+    OPT = 41
+    IXFR = 251
+    AXFR = 252
+    ANY = 255
+
+
+META_TYPES: Final = range(128, 255)
+"""Meta types: they exist in questions only (RFC 6895 section 3.1). ANY, 255, is not among them, because it is answered."""
+
+
+class Rcode(enum.IntEnum):
+    """Response codes (RFC 6895 section 2.3)."""
+
+    NOERROR = 0
+    FORMERR = 1
+    SERVFAIL = 2
+    NXDOMAIN = 3
+    NOTIMP = 4
+    REFUSED = 5
+    BADVERS = 16
+
+
+class Transport(enum.Enum):
+    """The transport whose size rules apply."""
+
+    UDP = "udp"
+    TCP = "tcp"
+
+
+class Edns(Struct, frozen=True):
+    """The OPT record of a question. ``client_subnet`` is the body of that option, or empty."""
+
+    payload_size: int
+    version: int = 0
+    dnssec_ok: bool = False
+    client_subnet: bytes = b""
+
+
+class Request(Struct, frozen=True):
+    """A request. ``fault`` is the response code for a malformed or unsupported message, and NOERROR for a well-formed one.
+
+    ``labels`` are in lower case (ASCII only: RFC 4343). ``question`` has the original bytes, which the response repeats.
+    """
+
+    id: int
+    flags: int
+    question: bytes = b""
+    labels: tuple[bytes, ...] = ()
+    qtype: int = 0
+    qclass: int = 0
+    edns: Edns | None = None
+    fault: Rcode = Rcode.NOERROR
+
+    @property
+    def recursion_desired(self) -> bool:
+        return bool(self.flags & RD)
+
+
+class _MalformedError(Exception):
+    pass
+
+
+def parse_request(message: bytes) -> Request | None:
+    """Returns the request in ``message``. Returns None if no response is due: the message is shorter than a header, or is itself a
+    response."""
+    if len(message) < HEADER_SIZE:
+        return None
+    request_id, flags, questions, answers, authorities, additionals = HEADER.unpack_from(message)
+    if flags & QR:
+        return None
+    if flags & OPCODE_MASK:
+        return Request(request_id, flags, edns=_find_edns(message), fault=Rcode.NOTIMP)
+    if questions != 1 or answers or authorities:
+        # RFC 9619: a query has exactly one question.
+        return Request(request_id, flags, edns=_find_edns(message), fault=Rcode.FORMERR)
+    try:
+        labels, end = _read_name(message, HEADER_SIZE)
+        qtype, qclass = _unpack(_TYPE_CLASS, message, end)
+        edns = _read_additionals(message, end + 4, additionals)
+    except _MalformedError:
+        return Request(request_id, flags, edns=_find_edns(message), fault=Rcode.FORMERR)
+    return Request(request_id, flags, message[HEADER_SIZE : end + 4], labels, qtype, qclass, edns)
+
+
+def _unpack(layout: struct.Struct, message: bytes, offset: int) -> tuple[int, ...]:
+    if offset + layout.size > len(message):
+        raise _MalformedError
+    return layout.unpack_from(message, offset)
+
+
+def _read_name(message: bytes, offset: int) -> tuple[tuple[bytes, ...], int]:
+    """Returns the labels of the name and the offset of its end. A pointer is an error, because no name comes before the question."""
+    labels: list[bytes] = []
+    start = offset
+    while True:
+        if offset >= len(message):
+            raise _MalformedError
+        size = message[offset]
+        offset += 1
+        if size == 0:
+            return tuple(labels), offset
+        if size > MAX_LABEL or offset + size >= len(message) or offset + size - start >= MAX_NAME:
+            raise _MalformedError
+        labels.append(message[offset : offset + size].lower())
+        offset += size
+
+
+def _read_additionals(message: bytes, offset: int, count: int) -> Edns | None:
+    """Returns the OPT record, if there is one, and skips other records. Bytes after the last record are an error."""
+    edns: Edns | None = None
+    for _ in range(count):
+        is_root = offset < len(message) and message[offset] == 0
+        offset = _skip_name(message, offset)
+        rrtype, rrclass, ttl, size = _unpack(_RECORD_HEAD, message, offset)
+        offset += _RECORD_HEAD.size
+        rdata = message[offset : offset + size]
+        if len(rdata) != size:
+            raise _MalformedError
+        offset += size
+        if rrtype == RRType.OPT:
+            if edns is not None or not is_root:
+                # RFC 6891 section 6.1.1: at most one OPT record, and its owner is the root.
+                raise _MalformedError
+            edns = Edns(rrclass, (ttl >> 16) & 0xFF, bool(ttl & DNSSEC_OK), _read_client_subnet(rdata))
+    if offset != len(message):
+        raise _MalformedError
+    return edns
+
+
+def _find_edns(message: bytes) -> Edns | None:
+    """Returns the first OPT record of a refused message, if it can be read. The response to a message with OPT must have one too (RFC 6891
+    section 6.1.1); without it, a resolver assumes that the agent does not support EDNS."""
+    _, _, questions, *records = HEADER.unpack_from(message)
+    offset = HEADER_SIZE
+    try:
+        for _ in range(questions):
+            offset = _skip_name(message, offset) + _TYPE_CLASS.size
+        for _ in range(sum(records)):
+            offset = _skip_name(message, offset)
+            rrtype, rrclass, ttl, size = _unpack(_RECORD_HEAD, message, offset)
+            if rrtype == RRType.OPT:
+                return Edns(rrclass, dnssec_ok=bool(ttl & DNSSEC_OK))
+            offset += _RECORD_HEAD.size + size
+    except _MalformedError:
+        pass
+    return None
+
+
+def _skip_name(message: bytes, offset: int) -> int:
+    while True:
+        (size,) = message[offset : offset + 1] or (64,)
+        if size == 0:
+            return offset + 1
+        if size >= 0xC0:
+            return offset + 2
+        if size > MAX_LABEL:
+            raise _MalformedError
+        offset += 1 + size
+
+
+def _read_client_subnet(options: bytes) -> bytes:
+    """Returns the body of the client subnet option, checked by the rules of RFC 7871 section 7.1.2; empty if there is none."""
+    offset = 0
+    found = b""
+    while offset < len(options):
+        code, size = _unpack(_OPTION_HEAD, options, offset)
+        offset += _OPTION_HEAD.size
+        body = options[offset : offset + size]
+        if len(body) != size:
+            raise _MalformedError
+        offset += size
+        if code == OPTION_CLIENT_SUBNET:
+            found = body
+            _check_client_subnet(body)
+    return found
+
+
+def _check_client_subnet(body: bytes) -> None:
+    if len(body) < 4:
+        raise _MalformedError
+    family, source, scope, address = int.from_bytes(body[:2], "big"), body[2], body[3], body[4:]
+    bits = {1: 32, 2: 128}.get(family, 0)
+    spare = -source % 8
+    if scope or source > bits or len(address) != (source + 7) // 8 or (address and address[-1] & ((1 << spare) - 1)):
+        raise _MalformedError
+
+
+def pack_name(labels: tuple[bytes, ...]) -> bytes:
+    """Packs a name in wire format, without compression. Returns empty bytes if a label is empty or too long, or the name is too long."""
+    if any(not 0 < len(label) <= MAX_LABEL for label in labels):
+        return b""
+    packed = b"".join(bytes((len(label),)) + label for label in labels) + b"\0"
+    return packed if len(packed) <= MAX_NAME else b""
+
+
+def split_name(text: str) -> tuple[bytes, ...]:
+    """Splits a name in text form into labels. A dot at its end is ignored."""
+    return tuple(text.removesuffix(".").encode().split(b".")) if text.removesuffix(".") else ()

@@ -1,0 +1,198 @@
+"""A domain that this server answers for, and the records of nodes and instances in it."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Mapping
+from ipaddress import IPv4Address, IPv6Address
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.model.catalog import HealthStatus, Node, ServiceInstance
+from rostra.common.model.topics import Entry
+from rostra.dns.core.choices import Choice
+from rostra.dns.core.records import Record, address_body, host_labels, parse_address, soa_record, srv_body, txt_bodies
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import pack_name, split_name
+
+_FAMILIES: Final = ((4, "lan_ipv4"), (6, "lan_ipv6"))
+
+
+class UnusableAddress(Struct, frozen=True):
+    """An address in the catalog that is neither an IP address nor a host name, so that no answer can contain it. ``service_id`` is empty
+    for the address of a node."""
+
+    node: str
+    service_id: str
+    address: str
+
+
+class AddressRecords(Struct, frozen=True):
+    """The address of a node or instance: bodies of A and AAAA records, or the packed name of a host. All are empty if the address in the
+    catalog is unusable."""
+
+    a: tuple[bytes, ...] = ()
+    aaaa: tuple[bytes, ...] = ()
+    host: bytes = b""
+    host_labels: tuple[bytes, ...] = ()
+
+    @property
+    def bodies(self) -> tuple[bytes, ...]:
+        return self.a + self.aaaa
+
+    @property
+    def are_known(self) -> bool:
+        return bool(self.a or self.aaaa or self.host)
+
+
+class NodeRecords(Struct, frozen=True):
+    """A node's addresses and its metadata as TXT."""
+
+    addresses: AddressRecords
+    texts: tuple[bytes, ...]
+
+
+class LeftOut(enum.Enum):
+    """Why no answer contains an instance."""
+
+    CRITICAL = "critical"
+    WARNING = "warning"
+    """Only with the setting ``only_passing``."""
+    NO_ADDRESS = "no_address"
+    """The address is neither an IP address nor a host name."""
+
+
+_TOO_BAD: Final = {HealthStatus.CRITICAL: LeftOut.CRITICAL}
+_NOT_PASSING: Final = {**_TOO_BAD, HealthStatus.WARNING: LeftOut.WARNING}
+
+
+class InstanceRecords(Struct, frozen=True):
+    """An instance: its weight and tags, and all its records. ``srv`` is None if the instance has no usable address."""
+
+    node: str
+    left_out: LeftOut | None
+    """Why no answer contains the instance. None: answers may contain it."""
+    weight: int
+    tags: frozenset[str]
+    addresses: AddressRecords
+    srv: Choice | None
+
+
+class Zone:
+    """One domain of the settings. ``labels`` are its name in lower case."""
+
+    def __init__(self, domain: str, settings: DnsSettings, unusable: list[UnusableAddress]) -> None:
+        """Every unusable address is appended to ``unusable``, each time that it is found."""
+        self._domain = domain
+        self._settings = settings
+        self._unusable = unusable
+        self.labels = tuple(label.lower() for label in split_name(domain))
+        self._targets = tuple(split_name(settings.domain)) if settings.compat.primary_domain_only else self.labels
+        self._service_ttl_s = {pattern.lower(): ttl_s for pattern, ttl_s in settings.service_ttl_s.items()}
+        self._datacenter = settings.datacenter.lower().encode()
+        self._left_out = _NOT_PASSING if settings.only_passing else _TOO_BAD
+
+    def for_query(self, datacenter: str, ttl_s: float | None) -> Zone:
+        """Returns the same domain for what a prepared query found in a datacenter. ``ttl_s`` replaces the TTL of the settings, if it is
+        set."""
+        ttls = self._settings.service_ttl_s if ttl_s is None else {"*": ttl_s}
+        return Zone(self._domain, replace(self._settings, datacenter=datacenter, service_ttl_s=ttls), self._unusable)
+
+    def soa(self, serial: int) -> Record:
+        """Returns the SOA record. Its owner is this zone, so that resolvers can cache negative answers."""
+        return soa_record(pack_name(self._targets), serial, self._settings.soa)
+
+    def node_name(self, node: str) -> bytes:
+        """Returns ``NODE.node.DC.DOMAIN``; empty if the node's name is not possible in DNS."""
+        return pack_name((*split_name(node), b"node", self._datacenter, *self._targets))
+
+    def service_name(self, service: str) -> bytes:
+        """Returns ``SERVICE.service.DC.DOMAIN``; empty if the service's name is not possible in DNS."""
+        return pack_name((*split_name(service), b"service", self._datacenter, *self._targets))
+
+    def address_name(self, address: IPv4Address | IPv6Address) -> bytes:
+        """Returns ``HEX.addr.DC.DOMAIN``."""
+        return pack_name((address.packed.hex().encode(), b"addr", self._datacenter, *self._targets))
+
+    def node(self, node: Node, ttl_s: float | None = None) -> NodeRecords:
+        """Returns a node's records. A node with a host name as address has no TXT records, because a CNAME cannot be together with other
+        records (RFC 1034 section 3.6.2)."""
+        ttl_s = self._settings.node_ttl_s if ttl_s is None else ttl_s
+        addresses = _addresses(node.address, node.tagged_addresses, ttl_s)
+        if not addresses.are_known:
+            self._unusable.append(UnusableAddress(node.name, "", node.address))
+        return NodeRecords(addresses, () if addresses.host else txt_bodies(node.meta, ttl_s))
+
+    def instance(self, entry: Entry) -> InstanceRecords:
+        """Returns an instance's records. They depend on the entry alone, as ``View.fragments`` requires."""
+        instance = entry.value
+        assert isinstance(instance, ServiceInstance)
+        service = instance.service
+        status = instance.status
+        weight = max(0, service.weights.passing if status is HealthStatus.PASSING else service.weights.warning)
+        ttl_s = self.service_ttl_s(service.name)
+        tagged = {tag: place.address for tag, place in service.tagged_addresses.items()}
+        addresses = _addresses(service.address or instance.node.address, tagged or _node_families(instance), ttl_s)
+        srv: Choice | None = None
+        if addresses.are_known:
+            target, bodies, texts = self._target(instance, addresses, ttl_s)
+            body = srv_body(target, port=service.port & 0xFFFF, weight=min(weight, 0xFFFF), ttl_s=ttl_s)
+            srv = Choice(body, target, bodies, texts, weight, instance.node.name)
+        else:
+            own = (service.id, service.address) if service.address else ("", instance.node.address)
+            self._unusable.append(UnusableAddress(instance.node.name, *own))
+        left_out = self._left_out.get(status) or (None if addresses.are_known else LeftOut.NO_ADDRESS)
+        return InstanceRecords(instance.node.name, left_out, weight, frozenset(tag.lower() for tag in service.tags), addresses, srv)
+
+    def service_ttl_s(self, service: str) -> float:
+        """Returns the TTL of a service: that of its exact name, else of the longest ``prefix*``, else of ``*``, else 0. Ignores case."""
+        table, service = self._service_ttl_s, service.lower()
+        if service in table:
+            return table[service]
+        patterns = (pattern for pattern in table if pattern.endswith("*") and service.startswith(pattern[:-1]))
+        return table[longest] if (longest := max(patterns, key=len, default="")) else 0.0
+
+    def _target(
+        self, instance: ServiceInstance, addresses: AddressRecords, ttl_s: float
+    ) -> tuple[bytes, tuple[bytes, ...], tuple[bytes, ...]]:
+        """Returns the target of the SRV record, with the target's addresses and texts. An instance with a host name as address has that
+        host as target. An instance with an IP address of its own, or on a node whose name is not a valid host name, has a name under
+        ``addr``. The target of all others is the node."""
+        if addresses.host:
+            return addresses.host, (), ()
+        node = instance.node
+        name = self.node_name(node.name) if host_labels(f"{node.name}.node") else b""
+        if not instance.service.address and name:
+            records = self.node(node, ttl_s)
+            return name, records.addresses.bodies, records.texts if self._settings.enable_additional_node_meta_txt else ()
+        address = parse_address(instance.service.address or node.address)
+        assert address is not None, "neither a host name nor an address"
+        return self.address_name(address), (address_body(address, ttl_s),), ()
+
+
+def _node_families(instance: ServiceInstance) -> Mapping[str, str]:
+    """Returns the node's tagged addresses for an instance without an address of its own."""
+    return {} if instance.service.address else instance.node.tagged_addresses
+
+
+def _addresses(text: str, tagged: Mapping[str, str], ttl_s: float) -> AddressRecords:
+    """Returns the address ``text``, and for the other address family the address that is tagged for the LAN."""
+    primary = parse_address(text)
+    if primary is None:
+        labels = host_labels(text)
+        return AddressRecords(host=pack_name(labels), host_labels=tuple(label.lower() for label in labels)) if labels else AddressRecords()
+    bodies: dict[int, bytes] = {primary.version: address_body(primary, ttl_s)}
+    for family, tag in _FAMILIES:
+        other = parse_address(tagged.get(tag, ""))
+        if other is not None and other.version == family:
+            bodies.setdefault(family, address_body(other, ttl_s))
+    a, aaaa = ((bodies[family],) if family in bodies else () for family, _ in _FAMILIES)
+    return AddressRecords(a, aaaa)
+
+
+def find_zone(zones: Iterable[Zone], labels: tuple[bytes, ...]) -> Zone | None:
+    """Returns the zone of a name: the longest domain that is a suffix of the name."""
+    found = [zone for zone in zones if labels[len(labels) - len(zone.labels) :] == zone.labels]
+    return max(found, key=lambda zone: len(zone.labels), default=None)

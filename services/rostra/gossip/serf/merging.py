@@ -1,0 +1,73 @@
+"""Applies a push-pull from a peer (gossip-wire section 9.6) in steps: a push-pull of 10,000 members takes a quarter of a second of work.
+
+A row that equals our own byte for byte is not decoded, because it changes nothing. In a settled pool this is nearly every row.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import islice
+from typing import Final
+
+from rostra.gossip.serf.serf import SerfLayer
+from rostra.gossip.swim.membership import Membership
+from rostra.gossip.wire.errors import Reason, WireError
+from rostra.gossip.wire.messages import PushPull, Row, RowState, decode_row
+from rostra.gossip.wire.serf_messages import serf_state_steps
+from rostra.gossip.wire.work_queue import GROUP, CooperativeTask
+
+_DECODING_COST: Final = 10
+_APPLYING_COST: Final = 30
+
+_KINDS_MAX: Final = 256
+"""Limit on the different combinations of versions and state in one push-pull. Real pools have a handful."""
+
+
+def size(remote: PushPull) -> int:
+    """The memory that a push-pull needs while it waits, in bytes."""
+    return sum(map(len, remote.rows)) + len(remote.user_state)
+
+
+def merge(
+    remote: PushPull, membership: Membership, serf: SerfLayer, refused: Counter[Reason], *, ignore_old_events: bool
+) -> CooperativeTask[None]:
+    """Applies a push-pull. Raises ``WireError`` before any change if the two pools are not compatible."""
+    now = yield 0
+    news = yield from _new_rows(remote, membership, refused)
+    if remote.user_state:
+        # Intents first, so that a member that left gracefully is reported as left, not briefly as failed.
+        try:
+            state = yield from serf_state_steps(remote.user_state)
+            yield from serf.merge(state, refused, ignore_old_events=ignore_old_events)
+        except WireError as error:  # the rows are still valid
+            refused[error.reason] += 1
+    for row in news:
+        now = yield _APPLYING_COST
+        try:
+            membership.on_row(row, now)
+        except WireError as error:
+            refused[error.reason] += 1
+
+
+def _new_rows(remote: PushPull, membership: Membership, refused: Counter[Reason]) -> CooperativeTask[list[Row]]:
+    """Returns the rows that differ from our own, after all of them were checked for compatibility."""
+    news: list[Row] = []
+    kinds: dict[tuple[bytes, RowState], Row] = {}
+    rows = iter(remote.rows)
+    while group := list(islice(rows, GROUP)):
+        unknown = [row for row in group if not membership.knows(row)]
+        for data in unknown:
+            try:
+                row = decode_row(data)
+            except WireError as error:  # one invalid row must not prevent the other members from being merged
+                refused[error.reason] += 1
+                continue
+            if remote.join:
+                membership.check_admitted(row)
+            kinds.setdefault((row.versions, row.state), row)
+            news.append(row)
+        if len(kinds) > _KINDS_MAX:
+            raise WireError(Reason.BAD_VERSIONS, "too many different ones")
+        yield len(group) + _DECODING_COST * len(unknown)
+    membership.check_versions(kinds.values())
+    return news

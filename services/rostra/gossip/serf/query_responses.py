@@ -1,0 +1,180 @@
+"""Responds to queries from other members. Acks and responses to internal queries are sent automatically; an application responds to the
+others (gossip-wire sections 12.6 and 12.7)."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple, TypeAlias
+
+from msgspec import Struct
+
+from rostra.common.model.members import MemberStatus
+from rostra.errors import BadRequest, NotFound
+from rostra.gossip.serf.expressions import compile_expression
+from rostra.gossip.serf.key_queries import KeyOperation, apply_key_request
+from rostra.gossip.serf.members import SerfMembers
+from rostra.gossip.serf.queries import RESPONSE_BYTES, QueryKey
+from rostra.gossip.swim.membership import Membership, NodeState
+from rostra.gossip.wire.address import Address
+from rostra.gossip.wire.errors import Reason, WireError
+from rostra.gossip.wire.filters import NodeFilter, TagFilter, decode_filter
+from rostra.gossip.wire.keyring import Keyring
+from rostra.gossip.wire.serf_messages import (
+    ConflictResponse,
+    KeyRequest,
+    Query,
+    QueryFlag,
+    QueryResponse,
+    Relay,
+    decode_query_payload,
+    encode_nobody,
+    encode_serf,
+)
+from rostra.gossip.wire.versions import RELAY_PMAX
+
+CONFLICT_QUERY: Final = "_serf_conflict"
+
+_INTERNAL: Final = "_serf_"
+_WAITING_MAX: Final = 1024
+_ANSWER_TIME_MAX_S: Final = 3600.0
+
+
+class QueryReceived(Struct, frozen=True):
+    """A query for an application. It may respond once, with ``respond`` and ``key``, before ``deadline``."""
+
+    key: QueryKey
+    name: str
+    payload: bytes
+    source_node: str
+    deadline: float
+
+
+class KeysChanged(Struct, frozen=True):
+    """The keyring has changed. ``keys``: primary first."""
+
+    keys: tuple[bytes, ...]
+
+
+AnswerEvent: TypeAlias = QueryReceived | KeysChanged
+
+
+class DirectMessage(NamedTuple):
+    """An encoded Serf message for one address."""
+
+    address: Address
+    payload: bytes
+
+
+class QueryResponder:
+    """Handles queries whose filters match this member. ``take_direct_messages`` returns the responses to send."""
+
+    def __init__(self, membership: Membership, members: SerfMembers, keyring: Keyring | None) -> None:
+        self._membership = membership
+        self._members = members
+        self._keyring = keyring
+        self._name = membership.local.name
+        self._waiting: dict[QueryKey, tuple[Query, float]] = {}
+        self._direct: list[DirectMessage] = []
+
+    def take_direct_messages(self) -> list[DirectMessage]:
+        direct, self._direct = self._direct, []
+        return direct
+
+    def on_query(self, query: Query, now: float) -> list[AnswerEvent]:
+        """Handles a new query."""
+        if not Address(query.ip, query.port).is_usable:
+            raise WireError(Reason.BAD_ADDRESS, "query")
+        if not all(self._matches_filter(data) for data in query.filters):
+            return []
+        if query.flags & QueryFlag.ACK:
+            self._reply(query, QueryFlag.ACK, b"")
+        if query.name.startswith(_INTERNAL):
+            return self._on_internal(query)
+        deadline = now + min(max(query.timeout_ns / 1e9, 0.0), _ANSWER_TIME_MAX_S)
+        for key in [key for key, (_, until) in self._waiting.items() if until <= now]:
+            del self._waiting[key]
+        if len(self._waiting) >= _WAITING_MAX:
+            raise WireError(Reason.QUEUE_FULL, "unanswered queries")
+        key = (query.ltime, query.query_id)
+        self._waiting[key] = (query, deadline)
+        return [QueryReceived(key, query.name, query.payload, query.source_node, deadline)]
+
+    def respond(self, key: QueryKey, payload: bytes, now: float) -> None:
+        """Responds to a ``QueryReceived``, once and before its deadline."""
+        query, deadline = self._waiting.get(key, (None, 0.0))
+        if query is None or deadline <= now:
+            raise NotFound("the query was already answered or has timed out")
+        try:
+            self._reply(query, 0, payload)
+        except WireError as error:
+            raise BadRequest(f"the query cannot be answered: {error}", field="payload") from None
+        del self._waiting[key]
+
+    def _matches_filter(self, data: bytes) -> bool:
+        try:
+            match decode_filter(data):
+                case NodeFilter(nodes=nodes):
+                    return self._name in nodes
+                case TagFilter(tag=tag, expression=expression):
+                    local = self._members.member(self._name)
+                    assert local is not None
+                    return compile_expression(expression).is_found_in(local.tags.get(tag, ""))
+        except (WireError, BadRequest):  # a filter that cannot be evaluated does not match
+            return False
+
+    def _on_internal(self, query: Query) -> list[AnswerEvent]:
+        if query.name == CONFLICT_QUERY:
+            self._on_conflict(query)
+            return []
+        try:
+            operation = KeyOperation(query.name)
+        except ValueError:  # a ping, which needs only the ack, or an operation of a later version
+            return []
+        request = decode_query_payload(query.payload)
+        if not isinstance(request, KeyRequest):
+            raise WireError(Reason.MALFORMED, "key request")
+        response = apply_key_request(operation, request, self._keyring)
+        self._reply(query, 0, encode_serf(response))
+        changed = self._keyring is not None and response.result and operation is not KeyOperation.LIST
+        return [KeysChanged(self._keyring.keys)] if self._keyring is not None and changed else []
+
+    def _on_conflict(self, query: Query) -> None:
+        """Responds with the member that this one knows under a contested name. The processes that use the name do not vote."""
+        name = query.payload.decode(errors="replace")
+        if name == self._name:
+            return
+        member, address = self._members.member(name), self._members.address(name)
+        if member is None or address is None:
+            self._reply(query, 0, encode_nobody())
+            return
+        known = ConflictResponse(
+            name=name,
+            ip=address.ip,
+            port=address.port,
+            tags=member.tags,
+            status=_STATUS_NUMBERS[member.status],
+            protocol_min=member.pmin,
+            protocol_max=member.pmax,
+            protocol_current=member.pcur,
+            delegate_min=member.dmin,
+            delegate_max=member.dmax,
+            delegate_current=member.dcur,
+        )
+        self._reply(query, 0, encode_serf(known))
+
+    def _reply(self, query: Query, flags: int, payload: bytes) -> None:
+        response = QueryResponse(ltime=query.ltime, query_id=query.query_id, responder=self._name, flags=flags, payload=payload)
+        encoded = encode_serf(response)
+        if len(encoded) > RESPONSE_BYTES:
+            raise WireError(Reason.OVERSIZED, "answer to a query")
+        self._direct.append(DirectMessage(Address(query.ip, query.port), encoded))
+        relayed = encode_serf(Relay(ip=query.ip, port=query.port, node=query.source_node, message=encoded))
+        if query.relay_factor == 0 or len(self._members) < query.relay_factor + 1 or len(relayed) > RESPONSE_BYTES:
+            return
+        for relay in self._membership.choose(
+            query.relay_factor,
+            lambda node: node.state is NodeState.ALIVE and node.name != self._name and node.versions.pmax >= RELAY_PMAX,
+        ):
+            self._direct.append(DirectMessage(relay.address, relayed))
+
+
+_STATUS_NUMBERS: Final = {MemberStatus.ALIVE: 1, MemberStatus.LEAVING: 2, MemberStatus.LEFT: 3, MemberStatus.FAILED: 4}

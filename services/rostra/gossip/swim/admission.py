@@ -1,0 +1,85 @@
+"""Rules that decide which members a pool accepts. Every living member in a message is checked before it is recorded or gossiped on.
+
+A LAN pool has the members of one datacenter; the WAN pool has only servers. Rules check only tags and addresses. A LAN pool also accepts
+members without rostra's tags (plain Serf agents). They are harmless: only members with rostra's tags are ever treated as servers.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Callable, Sequence
+from typing import Final, TypeAlias
+
+from rostra.gossip.swim.membership import Admit
+from rostra.gossip.wire.address import Address
+from rostra.gossip.wire.tags import decode_tags
+
+Networks: TypeAlias = Callable[[bytes], bool]
+"""Returns whether an IP address (4 or 16 bytes, as on the wire) is in one of the networks."""
+
+
+def same_datacenter(datacenter: str) -> Admit:
+    """Accepts members of this datacenter, for a LAN pool."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        theirs = decode_tags(meta).get("dc", datacenter)
+        return "" if theirs == datacenter else f"it is of datacenter {theirs!r}"
+
+    return admit
+
+
+def servers_only(server_roles: frozenset[str]) -> Admit:
+    """Accepts only servers, for the WAN pool. A single client joined by mistake would connect the clients of whole datacenters."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        role = decode_tags(meta).get("role", "")
+        return "" if role in server_roles else f"its role {role!r} is not a server's"
+
+    return admit
+
+
+def named_by_datacenter() -> Admit:
+    """Accepts names of the form NODE.DATACENTER, for the WAN pool. This keeps out the members of a LAN pool that was joined by mistake."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        datacenter = decode_tags(meta).get("dc", "")
+        return "" if datacenter and name.endswith(f".{datacenter}") else f"its name does not end with its datacenter {datacenter!r}"
+
+    return admit
+
+
+def within(networks: Sequence[str]) -> Networks:
+    """Compiles networks in CIDR notation. An empty list contains every address. An IPv4 address in 16 bytes counts as the IPv4 address."""
+    known = [ipaddress.ip_network(network, strict=False) for network in networks]
+
+    def contains(ip: bytes) -> bool:
+        if not known:
+            return True
+        if len(ip) not in (4, 16):
+            return False
+        address = ipaddress.ip_address(ip)
+        plain = getattr(address, "ipv4_mapped", None) or address
+        return any(plain in network for network in known)
+
+    return contains
+
+
+ANYWHERE: Final = within(())
+
+
+def from_networks(networks: Networks) -> Admit:
+    """Accepts members whose advertised address is in the networks."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        return "" if networks(address.ip) else f"its address {address.host} is not in an allowed network"
+
+    return admit
+
+
+def every(*rules: Admit) -> Admit:
+    """Combines rules: a member must pass all of them. The reason for a refusal is that of the first rule that fails."""
+
+    def admit(name: str, address: Address, meta: bytes) -> str:
+        return next(filter(None, (rule(name, address, meta) for rule in rules)), "")
+
+    return admit

@@ -1,0 +1,151 @@
+"""A client agent passes calls on to the server that provides its views."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from typing import Any
+
+import grpc
+import pytest
+from grpc import aio
+
+from rostra.agent.upstream import server_channel
+from rostra.agent.upstream.current_catalog import CurrentCatalog
+from rostra.agent.upstream.server_channel import ServerChannel
+from rostra.common.rpc.forward import forward
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.common.rpc.status import error_from_rpc
+from rostra.common.views.upstreams import FixedUpstreams, Upstream
+from rostra.errors import BadRequest, Busy, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome
+from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, PutKeyRequest, PutKeyResponse
+from rostra.v1.keys_pb2_grpc import KeyValueServiceServicer, KeyValueServiceStub, add_KeyValueServiceServicer_to_server
+from rostra.v1.registration_pb2 import RegisterProgramRequest, RegisterProgramResponse
+from rostra.v1.registration_pb2_grpc import (
+    RegistrationServiceServicer,
+    RegistrationServiceStub,
+    add_RegistrationServiceServicer_to_server,
+)
+
+
+class Views:
+    upstream = "first"
+    silent = ""
+
+    def no_leader_error(self) -> RostraError:
+        return NoServers(())
+
+
+class Server(RegistrationServiceServicer, KeyValueServiceServicer):
+    """With a ``fault``, it makes the views move to the second server while it has a call."""
+
+    def __init__(self, views: Views) -> None:
+        self.views = views
+        self.fault = ""
+        self.calls = 0
+
+    async def RegisterProgram(self, requests: Any, context: Any) -> AsyncIterator[RegisterProgramResponse]:  # noqa: N802
+        """Answers with the grace period, and refuses one of a second."""
+        async for request in requests:
+            if request.grace_ms == 1000:
+                raise BadRequest("too short", field="grace_ms")
+            yield await self._answer(RegisterProgramResponse(index=request.grace_ms), context)
+
+    async def GetKeys(self, request: Any, context: Any) -> Any:  # noqa: N802
+        return await self._answer(GetKeysResponse(), context)
+
+    async def PutKey(self, request: Any, context: Any) -> Any:  # noqa: N802
+        return await self._answer(PutKeyResponse(), context)
+
+    async def _answer(self, answer: Any, context: Any) -> Any:
+        self.calls += 1
+        if self.fault == "has no leader":
+            raise NoLeader
+        if self.fault:
+            self.views.upstream = "second"
+        if self.fault == "dies":
+            await context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
+        if self.fault == "hangs":
+            self.views.silent = "first"
+            await asyncio.Event().wait()
+        return answer
+
+
+class Agent:
+    def __init__(self) -> None:
+        self.views = Views()
+        self.first, self.second = Server(self.views), Server(self.views)
+        upstreams = []
+        for name, server in (("first", self.first), ("second", self.second)):
+            handlers = Handlers()
+            handlers.add(add_RegistrationServiceServicer_to_server, server)
+            handlers.add(add_KeyValueServiceServicer_to_server, server)
+            upstreams.append(Upstream(name, InProcessChannel(handlers)))
+        servers: Any = ServerChannel(CurrentCatalog(FixedUpstreams(upstreams), self.views, hold_s=1.0))
+        channel = InProcessChannel(forward(("RegistrationService", "KeyValueService"), servers))
+        self.programs, self.keys = RegistrationServiceStub(channel), KeyValueServiceStub(channel)
+
+
+async def outcome(answer: Any) -> Any:
+    try:
+        return await asyncio.wait_for(answer, 10)
+    except aio.AioRpcError as error:
+        return error_from_rpc(error)
+
+
+async def say(call: Any, grace_ms: int) -> int | RostraError:
+    await call.write(RegisterProgramRequest(grace_ms=grace_ms))
+    answer = await outcome(call.read())
+    return answer if isinstance(answer, RostraError) else answer.index
+
+
+async def test_messages_answers_and_errors_are_passed_on() -> None:
+    call = Agent().programs.RegisterProgram()
+    assert [await say(call, number) for number in (7, 8)] == [7, 8]
+    refused = await say(call, 1000)
+    assert isinstance(refused, BadRequest)
+    assert refused.field == "grace_ms"
+
+
+async def test_too_many_streams_are_sent_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server_channel, "MAX_STREAMS", 1)
+    programs = Agent().programs
+    first = programs.RegisterProgram()
+    assert await say(first, 1) == 1
+    assert isinstance(await say(programs.RegisterProgram(), 2), Busy)
+    await first.done_writing()
+    assert await first.read() is aio.EOF
+    third = programs.RegisterProgram()
+    assert await say(third, 3) == 3
+    third.cancel()
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert await say(programs.RegisterProgram(), 4) == 4
+
+
+@pytest.mark.parametrize("fault", ["dies", "hangs"])
+async def test_a_read_moves_to_the_next_server_but_a_write_is_never_sent_twice(fault: str) -> None:
+    agent = Agent()
+    agent.first.fault = fault
+    assert await outcome(agent.keys.GetKeys(GetKeysRequest())) == GetKeysResponse()
+    agent.views.upstream, agent.views.silent = "first", ""
+    assert isinstance(await outcome(agent.keys.PutKey(PutKeyRequest())), UnknownOutcome)
+    assert (agent.first.calls, agent.second.calls) == (2, 1)
+
+
+@pytest.mark.parametrize("fault", ["dies", "hangs"])
+async def test_a_stream_ends_with_its_server_and_the_next_one_gets_another(fault: str) -> None:
+    agent = Agent()
+    agent.first.fault = fault
+    assert isinstance(await say(agent.programs.RegisterProgram(), 1), Unavailable)
+    assert await say(agent.programs.RegisterProgram(), 2) == 2
+
+
+async def test_errors_name_their_cause() -> None:
+    agent = Agent()
+    agent.first.fault = "has no leader"
+    assert isinstance(await outcome(agent.keys.PutKey(PutKeyRequest())), NoLeader)
+    agent.views.upstream = ""
+    assert isinstance(await outcome(agent.keys.GetKeys(GetKeysRequest())), NoServers)
+    assert isinstance(await say(agent.programs.RegisterProgram(), 1), NoServers)

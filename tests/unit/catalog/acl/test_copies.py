@@ -1,0 +1,220 @@
+"""Copies of the primary datacenter's access control: the comparison, and how the state machine stores them."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+from grpc import aio
+from msgspec.structs import replace
+
+from rostra.catalog.acl.copies import COPIED, missing, to_remove, to_write
+from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
+from rostra.catalog.store.access_tables import access_key, kind_of
+from rostra.common.access.rules import read_rules
+from rostra.common.model.access import (
+    ANONYMOUS_TOKEN,
+    MANAGEMENT_POLICY,
+    AccessKind,
+    AuthMethod,
+    BeginAccess,
+    Copied,
+    Link,
+    Policy,
+    RemoveAccess,
+    Role,
+    SetAccess,
+    Token,
+)
+from rostra.common.role_clients.access_replication import changes_from_proto
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import BadRequest, Conflict, NoPath
+from rostra.v1 import acl_pb2, acl_replication_pb2, common_pb2
+from rostra.v1.acl_pb2_grpc import AclServiceStub
+from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
+
+from ..conftest import World, stop
+from ..helpers import Book
+
+P1, P2, R1, T1, T2 = (f"{number}0000000-0000-0000-0000-000000000000" for number in range(1, 6))
+S1, S2 = "aaaaaaaa-0000-0000-0000-000000000000", "bbbbbbbb-0000-0000-0000-000000000000"
+
+
+class Pair:
+    """A primary and a secondary datacenter."""
+
+    def __init__(self) -> None:
+        self.one, self.two = Book(), Book()
+        self.one.ok(BeginAccess(Token(T2, "root")))
+        self.two.ok(BeginAccess())
+
+    def records(self) -> list[Copied]:
+        tables = self.one.state.store.access
+        return [record for kind in COPIED for record in tables.by_kind[kind] if not getattr(record, "is_local", False)]
+
+    def copy(self) -> int:
+        """Makes the secondary one equal. Returns the number of commands."""
+        received, tables = self.records(), self.two.state.store.access
+        keys = {kind: {access_key(record) for record in received if kind_of(record) is kind} for kind in COPIED}
+        commands = [*to_write(tables, received, "dc1"), *to_remove(tables, missing(tables, keys, tokens=True))]
+        for command in commands:
+            self.two.ok(command)
+        return len(commands)
+
+    def differences(self) -> list[Copied]:
+        return [command.record for command in to_write(self.two.state.store.access, self.records(), "dc1")]
+
+
+@pytest.fixture
+def pair() -> Pair:
+    pair = Pair()
+    pair.one.ok(SetAccess(Policy(P1, "one", rules="a"), create=True))
+    pair.one.ok(SetAccess(Policy(P2, "two"), create=True))
+    pair.one.ok(SetAccess(Role(R1, "role", policies=(Link(P1),)), create=True))
+    pair.one.ok(SetAccess(Token(T1, S1, roles=(Link(R1),), create_time_ns=5, expiration_time_ns=10**18, auth_method=""), create=True))
+    return pair
+
+
+def test_a_copy_has_everything_but_the_indexes(pair: Pair) -> None:
+    assert pair.copy() == 7
+    assert pair.copy() == 0, "what is equal is not written again"
+    token = pair.two.state.store.access.tokens.get(T1)
+    assert token is not None
+    assert (token.secret_id, token.create_time_ns, token.expiration_time_ns, token.origin) == (S1, 5, 10**18, "dc1")
+
+
+def test_changed_and_removed_records_are_found(pair: Pair) -> None:
+    pair.copy()
+    pair.one.ok(SetAccess(Policy(P1, "one", rules="b")))
+    pair.one.ok(RemoveAccess(AccessKind.POLICY, P2))
+    assert pair.copy() == 2
+    policies = pair.two.state.store.access.policies
+    assert P2 not in policies
+    assert policies.get(P1).rules == "b"
+
+
+def test_names_and_secrets_may_change_hands(pair: Pair) -> None:
+    pair.copy()
+    for policy_id, name in ((P1, "three"), (P2, "one"), (P1, "two")):
+        pair.one.ok(SetAccess(Policy(policy_id, name)))
+    pair.one.ok(RemoveAccess(AccessKind.TOKEN, T1))
+    pair.one.ok(SetAccess(Token(T1.replace("4", "9"), S1), create=True))
+    pair.copy()
+    assert pair.differences() == []
+    tables = pair.two.state.store.access
+    assert (tables.policies.find("one").id, tables.policies.find("two").id) == (P2, P1)
+    assert [token.secret_id for token in tables.tokens].count(S1) == 1
+
+
+def test_what_was_made_here_stays_unless_a_copy_has_its_name_or_secret(pair: Pair) -> None:
+    pair.two.ok(SetAccess(Policy(R1, "own"), create=True))
+    pair.two.ok(SetAccess(Policy(T1, "ONE"), create=True))
+    pair.two.ok(SetAccess(Token(P1, S1), create=True))
+    pair.two.ok(SetAccess(Token(P2, S2, is_local=True), create=True))
+    pair.copy()
+    tables = pair.two.state.store.access
+    assert sorted(policy.name for policy in tables.policies) == ["global-management", "one", "own", "two"]
+    assert sorted(token.accessor_id for token in tables.tokens) == [ANONYMOUS_TOKEN, P2, T1, T2]
+
+
+def test_copies_stay_if_an_auth_method_of_the_same_name_is_removed_here(pair: Pair) -> None:
+    pair.copy()
+    method = AuthMethod("k8s", "jwt", config='{"JWKSURL": "https://example.test"}')
+    pair.two.ok(SetAccess(method, create=True))
+    pair.two.ok(SetAccess(Token(P1, S2, auth_method="k8s"), create=True))
+    copy = pair.two.state.store.access.tokens.get(T1)
+    pair.two.ok(SetAccess(replace(copy, auth_method="k8s")))
+    pair.two.ok(RemoveAccess(AccessKind.AUTH_METHOD, "k8s"))
+    assert T1 in pair.two.state.store.access.tokens
+    assert P1 not in pair.two.state.store.access.tokens
+
+
+@pytest.mark.parametrize("left_out", [MANAGEMENT_POLICY, ANONYMOUS_TOKEN])
+def test_an_answer_without_the_built_in_records_removes_nothing(pair: Pair, left_out: str) -> None:
+    pair.copy()
+    keys = {AccessKind.POLICY: {MANAGEMENT_POLICY} - {left_out}, AccessKind.ROLE: set(), AccessKind.TOKEN: {ANONYMOUS_TOKEN} - {left_out}}
+    with pytest.raises(Conflict):
+        missing(pair.two.state.store.access, keys, tokens=True)
+
+
+# --- the services ---
+
+
+def settings(replica: ReplicaSettings | None = None) -> AccessSettings:
+    return AccessSettings(check_rules=lambda text: read_rules(text).warnings, initial_management="root", replica=replica)
+
+
+async def started(world: World) -> World:
+    world.start(InProcessChannel(world.handlers, verify=True))
+    await world.until(lambda: world.role.ready)
+    world.consensus.lead(1, here=True)
+    await world.until(lambda: world.role.access.caller_now("root") is not None)
+    return world
+
+
+@pytest.fixture
+async def source() -> AsyncIterator[World]:
+    """A primary datacenter."""
+    world = await started(World(settings()))
+    write = world.role.writes.write
+    await write(SetAccess(Policy(P1, "look", rules='acl = "read"'), create=True))
+    await write(SetAccess(Token(T1, S1, policies=(Link(P1),)), create=True))
+    await write(SetAccess(Token(T2, S2, is_local=True), create=True))
+    yield world
+    await stop(world.task)
+
+
+@pytest.fixture
+async def secondary() -> AsyncIterator[World]:
+    """A datacenter that cannot reach its primary one."""
+    world = await started(World(settings(ReplicaSettings("dc9", True, lambda: "root"))))
+    yield world
+    await stop(world.task)
+
+
+async def test_the_stream_has_all_records_and_then_the_changes(source: World) -> None:
+    with acting_for("root"):
+        call = AclReplicationServiceStub(source.channel).WatchAclRecords(acl_replication_pb2.WatchAclRecordsRequest(tokens=True))
+        first = [await changes_from_proto(await call.read()) for _ in range(2)]
+        assert [change.is_complete for change in first] == [False, True]
+        tokens = {record.accessor_id: record.secret_id for record in first[0].records if isinstance(record, Token)}
+        assert tokens[T1] == S1
+        assert T2 not in tokens, "a local token stays"
+        await source.role.writes.write(RemoveAccess(AccessKind.TOKEN, T1))
+        change = await changes_from_proto(await call.read())
+        assert (list(change.records), list(change.removed)) == ([], [(AccessKind.TOKEN, T1)])
+        call.cancel()
+
+
+@pytest.mark.parametrize(
+    ("secret", "tokens", "message"), [(S1, True, "acl:write"), ("", False, "acl:read"), ("nobody", False, "not found")]
+)
+async def test_the_stream_needs_a_right(source: World, secret: str, tokens: bool, message: str) -> None:
+    with acting_for(secret):
+        call = AclReplicationServiceStub(source.channel).WatchAclRecords(acl_replication_pb2.WatchAclRecordsRequest(tokens=tokens))
+        with pytest.raises(aio.AioRpcError, match=message):
+            await call.read()
+
+
+async def test_only_writes_for_the_primary_datacenter_need_it(secondary: World) -> None:
+    with acting_for("root"):
+        for record in (Policy("", "p"), Role("", "r"), Token("")):
+            with pytest.raises(NoPath):
+                await secondary.access.set(record, create=True)
+        with pytest.raises(NoPath):
+            await secondary.access.delete(AccessKind.POLICY, P1)
+        with pytest.raises(BadRequest, match="can only be used in the primary datacenter"):
+            await secondary.access.set(AuthMethod("m", "jwt", token_locality="global"), create=True)
+        token, _ = await secondary.access.set(Token("", is_local=True), create=True)
+        assert isinstance(token, Token)
+        await secondary.access.delete(AccessKind.TOKEN, token.accessor_id)
+    status = await secondary.access.replication()
+    assert (status.primary, status.is_running, status.error) == ("dc9", True, str(NoPath()))
+
+
+async def test_two_datacenters_that_call_each_other_the_primary_one_do_not_forward_without_end(secondary: World) -> None:
+    header = common_pb2.RequestHeader(secondary="dc9")
+    request = acl_pb2.SetAclRecordRequest(header=header, record=acl_pb2.AclRecord(policy=acl_pb2.AclPolicy(name="p")), create=True)
+    with acting_for("root"), pytest.raises(aio.AioRpcError, match="is not the primary datacenter"):
+        await AclServiceStub(secondary.channel).SetAclRecord(request)

@@ -1,0 +1,213 @@
+"""Nodes and servers that gossip does not know, and a gossip that does not answer. Time runs fifty times as fast."""
+
+from __future__ import annotations
+
+import math
+
+import pytest
+from msgspec.structs import replace
+from prometheus_client import REGISTRY
+
+from rostra.catalog.cluster import absences, autopilot, member_tracker, missing_nodes, succession
+from rostra.common.model.catalog import HealthStatus
+from rostra.common.model.members import MemberStatus
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import Unavailable
+from rostra.v1 import catalog_pb2
+from rostra.v1.catalog_pb2_grpc import add_CatalogServiceServicer_to_server
+
+from ..conftest import World
+from ..discovery.test_operators import Servers
+from ..helpers import ID_1, ID_2, ID_3, alive, check, member, registration, service, session
+from ..partial import Partial
+from .test_leader_loop import a_server, book, health
+
+CRITICAL, PASSING = HealthStatus.CRITICAL, HealthStatus.PASSING
+
+
+@pytest.fixture(autouse=True)
+def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(absences, "REJOIN_S", 0.4)
+    monkeypatch.setattr(member_tracker, "ASK_EVERY_S", 0.02)
+    for module in (missing_nodes, autopilot, succession):
+        monkeypatch.setattr(module, "INTERVAL_S", 0.02)
+
+
+async def dead(world: World, name: str = "c", node_id: str = ID_1) -> None:
+    """A node as a power cut leaves it: passing, with a service, and unknown to gossip."""
+    await world.client.register(registration(name, node_id=node_id, service=service(), checks=alive()))
+
+
+async def is_listed_as_failed(world: World, name: str) -> None:
+    await world.until(lambda: name in world.role.members.members and world.role.members.members[name].status is MemberStatus.FAILED)
+
+
+@pytest.mark.parametrize("settled", [True, False])
+async def test_a_node_that_gossip_does_not_know_is_sought_then_critical_and_passing_when_it_returns(near: World, *, settled: bool) -> None:
+    near.gossip.restart(a_server(), settled=settled)
+    await dead(near)
+    await near.role.writes.write(session(ID_2, "c", node_checks=("serfHealth",)))
+    await near.client.register(registration("external", checks=(check("ping"),)))
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: near.gossip.sought == {"c"})
+    await near.until(lambda: health(near, "c") is CRITICAL)
+    assert not near.role.driver.state.store.sessions
+    assert book(near).service("c", "web") is not None
+    await is_listed_as_failed(near, "c")
+    assert (health(near, "external"), "external" in near.gossip.members) == (None, False)
+    near.gossip.change(member("c"))
+    await near.until(lambda: health(near, "c") is PASSING)
+
+
+async def test_a_node_that_rejoins_in_time_is_never_critical(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(absences, "REJOIN_S", 600.0)
+    await dead(near)
+    index = book(near).check("c", "serfHealth").modify_index
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: near.gossip.sought == {"c"})
+    near.gossip.change(member("c"))
+    monkeypatch.setattr(absences, "REJOIN_S", 0.1)
+    await dead(near, "d", ID_2)
+    await near.until(lambda: health(near, "d") is CRITICAL)
+    assert book(near).check("c", "serfHealth").modify_index == index
+
+
+async def test_a_node_and_its_member_may_differ_in_the_case_of_their_names(near: World) -> None:
+    near.gossip.change(member("Web"))
+    await dead(near, "wEB")
+    await dead(near, "d", ID_2)
+    await is_listed_as_failed(near, "d")
+    assert (near.gossip.sought, set(near.gossip.members)) == ({"d"}, {"Web", "d"})
+
+
+async def test_a_follower_counts_too_and_acts_when_it_leads(near: World) -> None:
+    near.gossip.restart(settled=False)
+    await dead(near)
+    await is_listed_as_failed(near, "c")
+    assert health(near, "c") is PASSING
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: health(near, "c") is CRITICAL)
+
+
+async def test_a_critical_node_is_listed_but_not_sought(near: World) -> None:
+    """It may come from the backup of another cluster."""
+    await near.client.register(registration("c", node_id=ID_1, checks=(check("serfHealth", CRITICAL),)))
+    await is_listed_as_failed(near, "c")
+    assert not near.gossip.sought
+
+
+@pytest.mark.parametrize("how", ["force-leave", "prune or reap"])
+async def test_a_listed_node_can_be_removed_on_a_server_that_never_settles(near: World, how: str) -> None:
+    near.gossip.restart(settled=False)
+    await dead(near)
+    near.consensus.lead(2, here=True)
+    await is_listed_as_failed(near, "c")
+    if how == "force-leave":
+        near.gossip.change(replace(near.gossip.members["c"], status=MemberStatus.LEFT))
+    else:
+        near.gossip.reap("c")
+    await near.until(lambda: book(near).node("c") is None)
+
+
+async def test_an_external_node_with_the_name_of_a_failed_member_gets_no_serf_health(near: World) -> None:
+    await near.client.register(registration("c"))
+    near.consensus.lead(2, here=True)
+    near.gossip.change(member("c", MemberStatus.FAILED))
+    near.gossip.change(member("d", id=ID_2))
+    await near.until(lambda: health(near, "d") is PASSING)
+    assert health(near, "c") is None
+
+
+async def test_a_node_that_returns_with_another_id_gets_its_name_when_the_old_one_is_overdue(near: World) -> None:
+    await dead(near)
+    await near.role.writes.write(session(ID_3, "c", node_checks=("serfHealth",)))
+    near.gossip.change(member("c", id=ID_2))
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: book(near).node("c").id == ID_2 and health(near, "c") is PASSING)
+    assert not near.role.driver.state.store.sessions
+
+
+async def test_nodes_that_left_but_may_not_be_removed_are_critical(near: World) -> None:
+    ids = {"a": ID_1, "b": ID_2}
+    for name, node_id in ids.items():
+        await dead(near, name, node_id)
+    near.gossip.restart(*(member(name, MemberStatus.LEFT, id=node_id) for name, node_id in ids.items()), settled=False)
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: health(near, "a") is health(near, "b") is CRITICAL)
+
+
+async def hang(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    await world.until(lambda: world.role.members.is_current)
+    monkeypatch.setattr(member_tracker, "ANSWER_S", 0.05)
+    world.gossip.hangs = True
+    await world.until(lambda: not world.role.members.is_current)
+
+
+async def test_a_new_leader_revives_no_node_from_an_outdated_list(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    servers = Servers(near, "a")
+    near.gossip.change(member("c"))
+    await near.until(lambda: "c" in near.role.members.members)
+    await hang(near, monkeypatch)
+    await near.client.register(registration("c", node_id=ID_1, checks=(check("serfHealth", CRITICAL),)))
+    near.consensus.lead(2, here=True)
+    asked = len(servers.asked)
+    await near.until(lambda: len(servers.asked) > asked + 10)
+    assert health(near, "c") is CRITICAL
+
+
+def three_servers(world: World, *more: str) -> Servers:
+    for name in "abc":
+        world.gossip.change(member(name, server=True, id=f"id-{name}"))
+    return Servers(world, *"abc", *more)
+
+
+async def test_a_server_that_neither_gossip_nor_the_catalog_knows_is_removed_from_raft(near: World) -> None:
+    servers = three_servers(near, "gone")
+    servers.lost.add("gone")
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: servers.names == ["a", "b", "c"])
+
+
+async def test_autopilot_and_its_metrics_claim_nothing_without_gossip_or_leadership(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    def metrics() -> tuple[float, ...]:
+        return tuple(REGISTRY.get_sample_value(f"consul_autopilot_{name}") for name in ("healthy", "failure_tolerance"))
+
+    three_servers(near)
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: metrics() == (1, 1))
+    await hang(near, monkeypatch)
+    state = await near.client.get_autopilot()
+    assert (state.healthy, state.failure_tolerance, {each.serf_status for each in state.servers}) == (False, 0, {"none"})
+    await near.until(lambda: metrics() == (0, 0))
+    near.consensus.lead(3)
+    await near.until(lambda: all(map(math.isnan, metrics())))
+
+
+class Peer(Partial):
+    """The catalog of the other servers."""
+
+    def __init__(self) -> None:
+        self.has_gossip = False
+        self.asked = 0
+
+    async def ListNodeCoordinates(self, request, context):  # noqa: N802 - the name in the contract
+        self.asked += 1
+        if not self.has_gossip:
+            raise Unavailable("gossip cannot be reached")
+        return catalog_pb2.ListNodeCoordinatesResponse()
+
+
+async def test_a_leader_without_gossip_hands_over_only_to_a_server_that_has_it(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    servers, peer, handlers, transfers = three_servers(near), Peer(), Handlers(), []
+    handlers.add(add_CatalogServiceServicer_to_server, peer)
+    near.role.succession._connect = lambda address, datacenter: InProcessChannel(handlers)
+    transfer = servers.transfer
+    servers.transfer = lambda request: transfers.append(request.node_id) or transfer(request)
+    near.consensus.lead(2, here=True)
+    await hang(near, monkeypatch)
+    await near.until(lambda: peer.asked > 9)
+    assert transfers == []
+    peer.has_gossip = True
+    await near.until(lambda: transfers != [])
+    assert transfers[0] == "id-b", "it has the most entries"

@@ -1,0 +1,75 @@
+"""Autopilot calls a server healthy only if gossip and Raft both vouch for it."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.catalog.cluster.server_health import Observation, ServerHealth
+from rostra.common.model.autopilot import AutopilotState
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.proto import autopilot_state_from_proto, autopilot_state_to_proto
+from rostra.common.role_clients.consensus import Configuration
+
+from .test_autopilot import ALL, SETTINGS, THREE, raft, server
+
+
+def report(members=THREE, servers=ALL, *, health: ServerHealth | None = None, at_s: int = 0, last_index: int = 100) -> AutopilotState:
+    by_id = None if servers is None else {each.tags["id"]: each for each in servers}
+    seen = Observation(Configuration(7, "cluster", members, leader_id="1"), by_id, 5, last_index, 0.1, at_s * 10**9)
+    return (health or ServerHealth()).report(seen, SETTINGS)
+
+
+def verdict(state: AutopilotState) -> tuple[bool, int, list[str]]:
+    assert all(each.healthy != bool(each.reason) for each in state.servers)
+    return state.healthy, state.failure_tolerance, [each.reason for each in state.servers]
+
+
+def test_three_healthy_servers_may_lose_one() -> None:
+    assert verdict(report()) == (True, 1, ["", "", ""])
+
+
+@pytest.mark.parametrize(
+    ("third", "reason"),
+    [
+        (raft("3", match=0), "it has not answered the leader yet"),
+        (raft("3", contact_ms=None), "it has not answered the leader yet"),
+        (raft("3", contact_ms=4000), "no answer to the leader for 4s"),
+        (replace(raft("3"), cannot_write=True), "its disk is full"),
+    ],
+)
+def test_a_server_that_raft_cannot_count_on_is_not_healthy(third, reason: str) -> None:
+    state = report([*THREE[:2], third])
+    assert verdict(state) == (False, 0, ["", "", reason])
+    assert autopilot_state_from_proto(autopilot_state_to_proto(state)) == state
+
+
+def test_a_new_leader_claims_no_contact_and_no_term_for_a_server_that_has_not_answered() -> None:
+    third = report([*THREE[:2], raft("3", match=0, contact_ms=5)]).servers[2]
+    assert (third.last_contact_ms, third.last_term) == (None, 0)
+
+
+def test_the_leaders_own_full_disk_counts() -> None:
+    assert verdict(report([replace(THREE[0], cannot_write=True), *THREE[1:]])) == (False, 0, ["its disk is full", "", ""])
+
+
+def test_a_server_that_gossip_does_not_vouch_for_is_not_healthy() -> None:
+    assert verdict(report(servers=ALL[:2])) == (False, 0, ["", "", "gossip does not know it"])
+    assert verdict(report(servers=[*ALL[:2], server("3", MemberStatus.FAILED)])) == (False, 0, ["", "", "gossip has lost it"])
+    assert verdict(report(servers=None)) == (False, 0, ["the leader's gossip does not answer"] * 3)
+
+
+def test_no_servers_are_not_healthy() -> None:
+    assert verdict(report([], [])) == (False, 0, [])
+
+
+def test_a_server_that_answers_but_stores_nothing_is_not_healthy_until_it_stores_again() -> None:
+    health = ServerHealth()
+
+    def at(at_s: int, match: int, last_index: int) -> AutopilotState:
+        return report([raft("1"), raft("2", match=last_index), raft("3", match=match)], health=health, at_s=at_s, last_index=last_index)
+
+    assert at(0, 100, 100).healthy
+    assert at(60, 100, 101).healthy, "it was not behind while nothing was written"
+    assert verdict(at(64, 100, 101)) == (False, 0, ["", "", "it answers, but stores no new entries"])
+    assert all(at(65 + second, 101 + second, 110 + second).healthy for second in range(10)), "behind, but it keeps up"

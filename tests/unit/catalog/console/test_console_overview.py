@@ -1,0 +1,95 @@
+"""What counts as a problem, and which is the worst."""
+
+from __future__ import annotations
+
+import asyncio
+
+from rostra.catalog.console.overview import MAX_PROBLEMS, Overview, Problems, well_since_ms
+from rostra.catalog.store.standing import State
+from rostra.common.access.caller import unrestricted
+from rostra.common.model.catalog import HealthStatus
+
+from .test_console_rows import Fleet
+
+PASSING, WARNING, CRITICAL = HealthStatus
+
+
+def overview(fleet: Fleet) -> Overview:
+    problems = Problems()
+    for service in asyncio.run(fleet.rows.services()):
+        problems.add_service(service)
+    for node in asyncio.run(fleet.rows.nodes()):
+        problems.add_node(node)
+    return problems.overview(lambda name: [service.name.lower() for service in fleet.state.store.services_on(name.lower())])
+
+
+def names(found: Overview) -> list[str]:
+    return [problem.service or f"node {problem.node}" for problem in found.problems]
+
+
+def test_without_a_problem_it_says_since_when_all_is_well() -> None:
+    fleet = Fleet()
+    assert not overview(fleet).is_well, "there is nothing"
+    fleet.instance("a", at=5)
+    found = overview(fleet)
+    assert (found.is_well, found.services, found.nodes) == (True, {State.PASSING: 1}, {State.PASSING: 1})
+    assert well_since_ms(fleet.state.changes, unrestricted(), 9000) == 5000, "since the server remembers"
+    fleet.instance("a", WARNING, at=6)
+    assert not overview(fleet).is_well
+    fleet.instance("a", at=7)
+    fleet.instance("b", CRITICAL, at=8)
+    fleet.later_s = 9
+    fleet.deregister("b")
+    fleet.instance("c", at=10)
+    assert overview(fleet).is_well
+    assert well_since_ms(fleet.state.changes, unrestricted(), 20_000) == 9000, "since the last fault was removed"
+
+
+def test_the_worst_is_first() -> None:
+    fleet = Fleet()
+    for node in "abc":
+        for name in ("warned", "reduced", "well"):
+            fleet.instance(node, name=name)
+    fleet.instance("x", name="lost")
+    fleet.instance("x", CRITICAL, name="lost", output="refused")
+    fleet.instance("a", WARNING, name="warned")
+    fleet.instance("a", CRITICAL, name="reduced")
+    fleet.node_check("d", CRITICAL)
+    found = overview(fleet)
+    assert names(found) == ["lost", "node d", "reduced", "warned"]
+    assert (found.problems[0].usable, found.problems[0].instances, found.problems[0].reason) == (0, 1, "refused")
+
+
+def test_a_failed_node_is_one_problem_with_the_services_that_it_took() -> None:
+    fleet = Fleet()
+    for name in ("web", "api", "only"):
+        fleet.instance("a", name=name, at=1)
+    for name in ("web", "api"):
+        fleet.instance("b", name=name, at=1)
+    fleet.instance("a", CRITICAL, name="dead", at=2)
+    fleet.node_check("a", CRITICAL, at=3)
+    found = overview(fleet)
+    assert names(found) == ["only", "dead", "node a"]
+    assert found.problems[2].lost_services == ["only"], "dead had nothing left before"
+    assert found.services == {State.WARNING: 2, State.CRITICAL: 2}
+    fleet.instance("b", CRITICAL, name="web", at=4)
+    fleet.instance("c", name="web", at=4)
+    assert names(overview(fleet)) == ["only", "dead", "node a", "web"], "web lost an instance of its own too"
+
+
+def test_maintenance_is_no_problem_unless_nothing_is_left() -> None:
+    fleet = Fleet()
+    fleet.instance("a")
+    fleet.instance("b")
+    fleet.node_check("a", CRITICAL, "_node_maintenance")
+    assert names(overview(fleet)) == []
+    fleet.node_check("b", CRITICAL, "_node_maintenance")
+    assert names(overview(fleet)) == ["web"]
+
+
+def test_more_problems_than_are_shown_are_counted() -> None:
+    fleet = Fleet()
+    for number in range(MAX_PROBLEMS + 3):
+        fleet.instance("a", CRITICAL, name=f"s{number}")
+    found = overview(fleet)
+    assert (len(found.problems), found.problem_count) == (MAX_PROBLEMS, MAX_PROBLEMS + 3)

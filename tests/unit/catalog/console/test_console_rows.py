@@ -1,0 +1,218 @@
+"""The health of services and nodes, calculated from a state, and kept while it does not change."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from rostra.catalog.console.kept_rows import KEEP_S, MAX_KEPT, HealthRows, KeptRows
+from rostra.catalog.console.rows import NodeRow, ServiceRow
+from rostra.catalog.console.targets import target_of
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.standing import State, reason_of
+from rostra.common.access.caller import Caller, unrestricted
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions, Policy
+from rostra.common.access.rules import Rule
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus
+from rostra.common.rpc import time_slices
+
+from ..helpers import Book, alive, check, service
+
+PASSING, WARNING, CRITICAL = HealthStatus
+
+
+class Fleet(Book):
+    """Instances of services, each with a check of its own. ``at`` is the time of the next entry, in seconds."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.rows = HealthRows(lambda: self.state, dict, unrestricted())
+
+    def instance(self, node: str, status: HealthStatus = PASSING, name: str = "web", at: float = 0, output: str = "") -> None:
+        self.later_s = at or self.later_s
+        self.register(node, service=service(name), checks=(check(f"{name}-http", status, service_id=name, output=output),))
+
+    def node_check(self, node: str, status: HealthStatus, check_id: str = "serfHealth", at: float = 0, **more: str) -> None:
+        self.later_s = at or self.later_s
+        self.register(node, checks=(check(check_id, status, **more),))
+
+    def service_row(self, name: str = "web") -> ServiceRow:
+        return next(row for row in asyncio.run(self.rows.services()) if row.name == name)
+
+    def node_row(self, name: str) -> NodeRow:
+        return next(row for row in asyncio.run(self.rows.nodes()) if row.node.name == name)
+
+
+def test_a_service_is_as_bad_as_what_its_clients_get() -> None:
+    fleet = Fleet()
+    for node in "abc":
+        fleet.instance(node)
+    assert fleet.service_row().state is State.PASSING
+    fleet.instance("a", WARNING)
+    assert (fleet.service_row().state, fleet.service_row().usable) == (State.WARNING, 3)
+    fleet.instance("a", CRITICAL)
+    assert (fleet.service_row().state, fleet.service_row().usable) == (State.WARNING, 2)
+    fleet.instance("b", CRITICAL)
+    fleet.node_check("c", CRITICAL)
+    row = fleet.service_row()
+    assert (row.state, row.usable, row.instances) == (State.CRITICAL, 0, {State.CRITICAL: 3})
+
+
+def test_maintenance_is_a_state_of_its_own_but_a_service_without_a_usable_instance_is_critical() -> None:
+    fleet = Fleet()
+    fleet.instance("a")
+    fleet.instance("b")
+    fleet.node_check("a", CRITICAL, "_node_maintenance", notes="disk swap")
+    assert (fleet.service_row().state, fleet.service_row().reason) == (State.MAINTENANCE, "disk swap")
+    assert fleet.node_row("a").state is State.MAINTENANCE
+    fleet.register("b", checks=(check("_service_maintenance:web", CRITICAL, service_id="web", notes="disk swap"),))
+    row = fleet.service_row()
+    assert (row.state, row.reason, row.reason_count) == (State.CRITICAL, "disk swap", 2)
+    assert fleet.node_row("b").state is State.PASSING
+
+
+def test_since_when_nothing_is_usable_when_fewer_are_and_when_all_are() -> None:
+    fleet = Fleet()
+    for at, node in enumerate("abc", 10):
+        fleet.instance(node, at=at)
+    assert fleet.service_row().since_ms == 12_000
+    fleet.instance("b", CRITICAL, at=20)
+    fleet.instance("a", CRITICAL, at=21)
+    assert fleet.service_row().since_ms == 20_000, "since the first of those that are missing"
+    fleet.node_check("c", CRITICAL, at=22)
+    assert fleet.service_row().since_ms == 22_000, "since the last one was lost"
+    fleet.node_check("c", PASSING, at=30)
+    assert fleet.service_row().since_ms == 20_000
+    fleet.instance("a", at=31)
+    fleet.instance("b", at=32)
+    assert fleet.service_row().since_ms == 32_000
+
+
+def test_the_commonest_reason_is_the_first_line_of_an_output() -> None:
+    fleet = Fleet()
+    for node, output in (("a", "\ntimeout\nafter 10 s"), ("b", "timeout"), ("c", "refused"), ("d", "")):
+        fleet.instance(node, CRITICAL, output=output)
+    assert (fleet.service_row().reason, fleet.service_row().reason_count) == ("timeout", 2)
+    assert reason_of(Check("a", "id", "the name")) == "the name"
+    assert reason_of(Check("a", "id", "", output="x" * 300)) == "x" * 199 + "…"
+
+
+def test_a_node_says_whether_gossip_lost_it_and_what_it_is() -> None:
+    fleet = Fleet()
+    fleet.instance("a")
+    assert (fleet.node_row("a").failed, fleet.node_row("a").kind) == (False, "")
+    fleet.node_check("a", CRITICAL, output="Agent not live or unreachable")
+    row = fleet.node_row("a")
+    assert (row.failed, row.kind, row.state, row.reason) == (True, "client", State.CRITICAL, "Agent not live or unreachable")
+    fleet.register("s", service=service("consul"), checks=alive())
+    assert fleet.node_row("s").kind == "server"
+
+
+def test_names_that_differ_in_case_are_one_service() -> None:
+    fleet = Fleet()
+    fleet.register("a", service=service("Web"))
+    fleet.register("b", service=service("web"))
+    rows = asyncio.run(fleet.rows.services())
+    assert [(row.name, row.total) for row in rows] == [("Web", 2)]
+
+
+NODES, SERVICES = st.sampled_from("abc"), st.sampled_from(["web", "WEB", "api"])
+STEPS = st.lists(
+    st.one_of(
+        st.tuples(st.just("instance"), NODES, SERVICES, st.sampled_from([PASSING, WARNING, CRITICAL])),
+        st.tuples(st.just("check"), NODES, st.sampled_from(["serfHealth", "_node_maintenance"]), st.sampled_from([PASSING, CRITICAL])),
+        st.tuples(st.just("remove"), NODES, st.sampled_from(["", "web", "api"]), st.none()),
+        st.tuples(st.just("look"), st.none(), st.none(), st.none()),
+    ),
+    max_size=25,
+)
+
+
+@given(STEPS)
+def test_kept_rows_are_always_those_that_a_new_calculation_gives(steps: list[tuple[str, str, str, HealthStatus]]) -> None:
+    fleet = Fleet()
+    for do, node, name, status in [*steps, ("look", "", "", PASSING)]:
+        if do == "instance":
+            fleet.instance(node, status, name)
+        elif do == "check":
+            fleet.node_check(node, status, name)
+        elif do == "remove":
+            fleet.deregister(node, name)
+        else:
+            new = HealthRows(lambda: fleet.state, dict, unrestricted())
+            for kept, fresh in ((fleet.rows.services, new.services), (fleet.rows.nodes, new.nodes)):
+                assert sorted(asyncio.run(kept()), key=lambda row: row.key) == sorted(asyncio.run(fresh()), key=lambda row: row.key)
+
+
+async def test_a_change_during_the_calculation_is_in_the_next_list(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The calculation takes turns with the log. What it read of the node before the change must not be kept."""
+    monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+    fleet = Fleet()
+    for number in range(100):
+        fleet.instance("a", name=f"s{number}")
+
+    async def fail() -> None:
+        for _ in range(3):  # the calculation has begun, and pauses after every 16 services
+            await asyncio.sleep(0)
+        fleet.node_check("a", CRITICAL)
+
+    during, _ = await asyncio.gather(fleet.rows.services(), fail())
+    assert State.PASSING in {row.state for row in during}, "the change came too early for this test"
+    assert Counter(row.state for row in await fleet.rows.services()) == {State.CRITICAL: 100}
+
+
+async def test_a_list_goes_on_where_a_cancelled_one_stopped(monkeypatch: pytest.MonkeyPatch) -> None:
+    """What changed since then is read again, and so are nodes that did not exist."""
+    monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+    fleet = Fleet()
+    for number in range(100):
+        fleet.instance("a", name=f"s{number}")
+    cancelled = asyncio.create_task(fleet.rows.services())
+    for _ in range(5):
+        await asyncio.sleep(0)
+    cancelled.cancel()
+    await asyncio.wait((cancelled,))
+    assert cancelled.cancelled(), "it was complete already"
+    fleet.instance("a", CRITICAL, "s0")
+    fleet.instance("b", CRITICAL, "s99")
+    assert {row.name for row in await fleet.rows.services() if row.state is not State.PASSING} == {"s0", "s99"}
+
+
+async def test_another_state_replaces_all_rows() -> None:
+    states = [CatalogState()]
+    rows = HealthRows(lambda: states[0], dict, unrestricted())
+    Book(states[0]).register("a", service=service("web"))
+    assert len(await rows.services()) == 1
+    states[0] = CatalogState()
+    assert not await rows.services()
+
+
+async def test_rows_that_nobody_asks_for_are_freed() -> None:
+    kept = KeptRows(CatalogState, dict)
+    rows = kept.of(unrestricted(), 0.0)
+    assert kept.of(unrestricted(), 100.0) is rows
+    kept.sweep(100.0 + KEEP_S - 1)
+    assert len(kept) == 1
+    kept.sweep(100.0 + KEEP_S)
+    assert len(kept) == 0
+    for number in range(MAX_KEPT + 3):
+        permissions = Permissions(
+            [Policy("p", [Rule(Resource.SERVICE, f"s{number}", False, Level.READ)])], datacenter="", default=Level.DENY
+        )
+        kept.of(Caller("", permissions), 0.0)
+    assert len(kept) == MAX_KEPT
+
+
+def test_a_target_says_what_is_checked_and_how_often() -> None:
+    http = CheckDefinition(http="http://10.0.3.17:8080/health", interval_s=10.0)
+    assert target_of(http) == "GET http://10.0.3.17:8080/health every 10s"
+    assert target_of(replace(http, method="PUT")).startswith("PUT http")
+    assert target_of(CheckDefinition(ttl_s=30.0)) == "within 30s"
+    assert target_of(CheckDefinition(args=("/bin/check", "-password=x"), interval_s=60.0)) == "every 1m0s"
+    assert target_of(CheckDefinition()) == ""

@@ -1,0 +1,244 @@
+"""Equal states have equal bytes; a snapshot is loaded whole or not at all."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from rostra.catalog.core.frames import PIECE_SIZE
+from rostra.catalog.core.snapshot import Loader, Saver, empty_state
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.topic_types import normalized, topic_entry
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
+from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node
+from rostra.common.model.changes import CommandGroup
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
+from rostra.common.model.sessions import DestroySession, SessionBehavior
+from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, Value
+from rostra.errors import Conflict
+
+from ..helpers import ID_1, ID_2, ID_3, Book, check, content, load, op, registration, save, service, session
+
+NAMES = st.sampled_from(["a", "A", "b", "c"])
+IDS = st.sampled_from(["", ID_1, ID_2])
+SERVICES_ = st.sampled_from(["web", "Web", "db"])
+TAGS = st.lists(st.sampled_from(["x", "y"]), max_size=2).map(tuple)
+CHECK_IDS = st.sampled_from(["serfHealth", "c1", "C1", "c2"])
+
+CHECKS = st.builds(
+    check, CHECK_IDS, st.sampled_from(HealthStatus), service_id=st.sampled_from(["", "web", "db"]), output=st.sampled_from(["", "o"])
+)
+REGISTRATIONS = st.builds(
+    registration,
+    NAMES,
+    st.sampled_from(["10.0.0.1", "10.0.0.2"]),
+    node_id=IDS,
+    meta=st.dictionaries(st.sampled_from("kl"), st.sampled_from("12")),
+    skip=st.booleans(),
+    service=st.none() | st.builds(service, SERVICES_, SERVICES_, tags=TAGS, port=st.sampled_from([0, 80])),
+    checks=st.lists(CHECKS, max_size=2).map(tuple),
+)
+DEREGISTRATIONS = st.builds(Deregistration, NAMES, st.sampled_from(["", "", "web"]), st.sampled_from(["", "", "c1"]))
+AUTOPILOT = st.builds(
+    AutopilotChange, st.builds(AutopilotConfiguration, min_quorum=st.integers(0, 3)), st.sampled_from([None, None, 0, 1, 2, 3])
+)
+COORDINATES = st.builds(CoordinateUpdate, NAMES, st.builds(Coordinate, height=st.sampled_from([0.1, 0.2])))
+KEYS = st.sampled_from([b"a", b"a/1", b"a/2", b"ab", b"b"])
+PREFIXES = st.sampled_from([b"", b"a", b"a/", b"b"])
+SESSION_IDS = st.sampled_from([ID_1, ID_2, ID_3])
+VALUES = st.sampled_from([b"", b"1", b"2"])
+KEY_WRITES = st.one_of(
+    st.builds(op, st.sampled_from(["set", "delete"]), KEYS, VALUES),
+    st.builds(op, st.sampled_from(["cas", "delete-cas"]), KEYS, VALUES, index=st.integers(0, 9)),
+    st.builds(op, st.sampled_from(["lock", "lock", "unlock"]), KEYS, VALUES, session=SESSION_IDS),
+    st.builds(op, st.just("delete-tree"), PREFIXES),
+)
+KEY_READS = st.builds(op, st.sampled_from(["get", "get-tree", "check-not-exists", "get-or-empty"]), KEYS)
+CREATE_SESSIONS = st.builds(
+    session,
+    SESSION_IDS,
+    NAMES,
+    behavior=st.sampled_from(SessionBehavior),
+    node_checks=st.lists(CHECK_IDS, max_size=1).map(tuple),
+    lock_delay_ns=st.sampled_from([0, 2000, 15 * 10**9]),
+)
+NODE_WRITES = st.tuples(st.sampled_from(CatalogVerb), NAMES, st.integers(0, 3)).map(
+    lambda change: NodeOperation(change[0], Node(change[1], "10.0.0.1", modify_index=change[2]))
+)
+TRANSACTIONS = st.lists(KEY_WRITES | KEY_READS | NODE_WRITES, max_size=4).map(lambda operations: Transaction(tuple(operations)))
+COMMANDS = (
+    KEY_WRITES
+    | TRANSACTIONS
+    | CREATE_SESSIONS
+    | st.builds(DestroySession, SESSION_IDS)
+    | COORDINATES
+    | AUTOPILOT
+    | REGISTRATIONS
+    | DEREGISTRATIONS
+    | st.builds(CommandGroup, st.lists(REGISTRATIONS | DEREGISTRATIONS, max_size=3).map(tuple))
+)
+REQUESTS = st.lists(st.tuples(COMMANDS, st.sampled_from([b"", b"", b"1", b"2"])), max_size=25)
+
+TOPICS = [
+    SESSIONS_TOPIC,
+    NODES,
+    SERVICES,
+    ANY_CHECKS,
+    *(Topic(TopicKind.CHECKS, status.value) for status in HealthStatus),
+    *(Topic(TopicKind.NODE, name) for name in "abc"),
+    *(Topic(TopicKind.SERVICE, name) for name in ("web", "db")),
+]
+
+
+@given(REQUESTS, st.data())
+@settings(max_examples=150, deadline=None)
+def test_a_catalog_that_went_through_a_snapshot_ends_with_the_same_bytes(requests: list[Any], data: st.DataObject) -> None:
+    straight, restored = Book(), Book()
+    place = data.draw(st.integers(0, len(requests)))
+    for number, (command, request_id) in enumerate(requests):
+        if number == place:
+            restored = Book(load(save(restored.state), step=data.draw(st.integers(1, 400))))
+        assert straight.do(command, request_id).outcome.index == restored.do(command, request_id).outcome.index
+    assert save(straight.state) == save(restored.state)
+    for topic in TOPICS:
+        assert content(straight.state, topic) == content(restored.state, topic)
+
+
+@given(REQUESTS)
+@settings(max_examples=150, deadline=None)
+def test_following_what_is_touched_gives_every_topic_as_it_is(requests: list[Any]) -> None:
+    book = Book()
+    followed: dict[Topic, dict[str, Value]] = {topic: {} for topic in TOPICS}
+    for command, request_id in requests:
+        before = {topic: content(book.state, topic) for topic in TOPICS}
+        applied = book.do(command, request_id)
+        for topic, keys in applied.touched.items():
+            assert topic == normalized(topic)
+            for key in keys:
+                entry = topic_entry(book.state.store, topic, key, book.state.applied_index)
+                if entry.value is None:
+                    followed[topic].pop(key, None)
+                else:
+                    followed[topic][key] = entry.value
+        for topic in TOPICS:
+            now = content(book.state, topic)
+            assert followed[topic] == now
+            if now != before[topic]:
+                assert book.state.topics.of(topic) == book.state.applied_index
+
+
+@given(REQUESTS)
+@settings(max_examples=50, deadline=None)
+def test_apply_is_total_whatever_comes_and_indexes_only_grow(requests: list[Any]) -> None:
+    book = Book()
+    last = dict.fromkeys(TOPICS, 0)
+    for command, request_id in requests:
+        book.do(command, request_id)
+        for topic in TOPICS:
+            assert last[topic] <= book.state.topics.of(topic) <= book.state.applied_index
+            last[topic] = book.state.topics.of(topic)
+
+
+RELEASED = "3d14049ef5978ee4331b91b61f7d20d85065428df9c1c3afa251cf993165f17c"
+"""What the released version b9101ae saves after the commands below."""
+
+
+def without_since(state: CatalogState) -> CatalogState:
+    """The state as a server of the released version has it, which does not know since when a check is in its state, nor the
+    subjects of outcomes."""
+    state.results.load(state.results.capture().items())
+    for key, each in tuple(state.store.checks.items()):
+        state.store.set_check(key, replace(each, status_since_ns=0))
+    state.store.commit()
+    return state
+
+
+def test_a_state_without_keys_has_the_bytes_of_the_released_version() -> None:
+    book = Book()
+    web, bad = service(tags=("a",)), Check("", "c", "c", HealthStatus.CRITICAL)
+    nodes = [registration(f"n{number}", service=web, checks=(bad,)) for number in range(9)]
+    rest = [AutopilotChange(AutopilotConfiguration()), Deregistration("n1"), Deregistration("n2", "web"), Deregistration("")]
+    for number, command in enumerate([*nodes, *rest], 1):
+        book.do(command, b"%d" % number)
+    assert hashlib.sha256(save(without_since(book.state))).hexdigest() == RELEASED
+
+
+def filled() -> CatalogState:
+    book = Book()
+    for number in range(400):
+        book.do(registration(f"n{number}", service=service(), checks=(check("c"),)), number.to_bytes(2, "big"))
+    book.do(registration("bad", service=service("", "x")), b"refused")
+    return book.state
+
+
+def test_pieces_are_small_and_a_capture_does_not_follow_the_state() -> None:
+    state = filled()
+    saver, whole = Saver(state), save(state)
+    pieces = saver.pieces()
+    first = next(pieces)
+    Book(state).deregister("n1")
+    rest = list(pieces)
+    assert b"".join([first, *rest]) == whole
+    assert len(rest) > 1
+    assert max(len(piece) for piece in [first, *rest]) < 2 * PIECE_SIZE
+
+
+@pytest.mark.parametrize("cut", [1, 100, 5000])
+def test_a_snapshot_that_is_cut_off_is_refused(cut: int) -> None:
+    with pytest.raises(Conflict):
+        load(save(filled())[:-cut])
+
+
+def test_bytes_after_the_end_are_refused() -> None:
+    with pytest.raises(Conflict):
+        load(save(filled()) + b"\0\0\0\0")
+
+
+@given(st.binary(max_size=200))
+def test_bytes_that_are_no_snapshot_are_refused(data: bytes) -> None:
+    with pytest.raises(Conflict):
+        load(data)
+
+
+def test_a_frame_that_is_missing_is_noticed() -> None:
+    data = save(filled())
+    preamble = 4 + int.from_bytes(data[:4], "big")
+    node = 4 + int.from_bytes(data[preamble : preamble + 4], "big")
+    with pytest.raises(Conflict):
+        load(data[:preamble] + data[preamble + node :])
+
+
+def test_a_check_that_is_larger_than_its_command_is_loaded_again() -> None:
+    book = Book()
+    book.register("n1", service=service(tags=("t" * 900_000,)))
+    book.register("n1", checks=(check("c1", service_id="web", output="o" * 900_000),))
+    assert save(load(save(book.state))) == save(book.state)
+
+
+def test_the_state_of_a_log_that_begins_later_shows_no_older_index() -> None:
+    state = empty_state(99, 1, 5)
+    assert (state.applied_index, state.applied_term, state.time_ns) == (99, 1, 5)
+    assert state.topics.of(Topic(TopicKind.SERVICE, "gone")) == state.topics.of(NODES) == 99
+    assert state.store.keys.index_below(b"gone") == 99
+    assert save(load(save(state))) == save(state)
+    assert save(empty_state(0, 0, 0)) == save(CatalogState())
+
+
+def test_a_value_that_the_former_state_has_too_is_in_memory_once() -> None:
+    book = Book()
+    book.ok(Transaction((op("set", b"same", bytes(1000)), op("set", b"changed", b"old"))))
+    former = load(save(book.state)).store
+    book.ok(Transaction((op("set", b"changed", b"new"),)))
+    loader = Loader(former)
+    loader.feed(save(book.state))
+    while loader.step():
+        pass
+    state = loader.finish()
+    assert state.store.keys.get(b"same") is former.keys.get(b"same")
+    assert save(state) == save(book.state)

@@ -1,0 +1,99 @@
+"""A real hub on a real catalog, whose consensus returns with an older copy of the log, or cannot serve it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import NODES
+from rostra.common.views.hub import Hub
+from rostra.common.views.upstreams import FixedUpstreams, Upstream
+from rostra.errors import NoLeader
+
+from ..conftest import World, stop
+from ..fake_consensus_servicer import IDENTITY
+from ..helpers import registration
+
+LATER_NS = 10**12
+
+
+@pytest.fixture
+async def hub(near: World) -> AsyncIterator[Hub]:
+    """It has seen the nodes ``kept``, ``lost-1`` and ``lost-2``."""
+    for name in ("kept", "lost-1", "lost-2"):
+        near.consensus.do(registration(name))
+    hub = Hub(FixedUpstreams([Upstream("catalog", near.channel)]), IDENTITY)
+    task = asyncio.create_task(hub.run())
+    assert await names(hub) == ["kept", "lost-1", "lost-2"]
+    yield hub
+    await stop(task)
+
+
+async def names(hub: Hub, consistency: Consistency = Consistency.DEFAULT) -> list[str]:
+    return [node.name for node in (await hub.read([NODES], consistency)).views[0].values()]
+
+
+async def lose_consensus(world: World) -> None:
+    world.consensus.down = True
+    world.consensus.break_streams()
+    await world.until(lambda: not world.role.driver.attached)
+
+
+@pytest.mark.parametrize("grown", [0, 1, 2, 5], ids=["shorter", "shorter by one", "as long", "longer"])
+async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_in_the_same_term(
+    near: World, hub: Hub, grown: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    await lose_consensus(near)
+    del near.consensus.log[1:]
+    new = [f"new-{number}" for number in range(grown)]
+    for name in new:
+        near.consensus.do(registration(name))
+        near.consensus.log[-1].time_ns += LATER_NS
+    near.consensus.down = False
+    assert await names(hub) == ["kept", *new]
+    assert not hub.shows(near.consensus.last_index + 1), "a write must wait for the views again"
+    assert sorted(each.name for each in caplog.records if "was put back" in each.msg) == ["rostra.catalog", "rostra.views"]
+
+
+async def test_after_an_ordinary_restart_of_consensus_catalog_and_views_go_on(near: World, hub: Hub) -> None:
+    near.consensus.lead(2)
+    near.consensus.commit()  # the last entry is the first of its term
+    view = (await hub.read([NODES], Consistency.DEFAULT)).views[0]
+    state, loads = near.role.driver.state, view.loads
+    await lose_consensus(near)
+    near.role.stream_servicer.end_watches(NoLeader())
+    near.consensus.down = False
+    near.consensus.do(registration("next"))
+    assert await names(hub) == ["kept", "lost-1", "lost-2", "next"]
+    assert (near.role.driver.state, view.loads) == (state, loads)
+
+
+async def test_a_catalog_without_its_consensus_says_so(near: World, hub: Hub) -> None:
+    await lose_consensus(near)
+    expected = "rpc error getting client: the catalog cannot reach the consensus role of its server"
+    await near.until(lambda: str(hub.no_leader_error()) == expected)
+    with pytest.raises(NoLeader, match=expected):
+        await near.role.reads.wait_until_fresh(Consistency.DEFAULT, 0.01)
+    with pytest.raises(NoLeader, match=expected):
+        await near.role.writes.write(registration("a"), timeout_s=0.01)
+    assert await names(hub, Consistency.STALE) == ["kept", "lost-1", "lost-2"]
+
+
+async def test_a_follower_says_that_it_catches_up_or_that_its_disk_is_full(near: World, hub: Hub) -> None:
+    near.consensus.ahead = 4
+    with pytest.raises(NoLeader, match=r"^rpc error getting client: the server is still catching up .* applied 3 of 7 entries$"):
+        await near.role.reads.wait_until_fresh(Consistency.DEFAULT)
+    near.consensus.stats["disk_full"] = "true"
+    hub.barrier(Consistency.DEFAULT)
+    await near.until(lambda: str(hub.no_leader_error()) == "rpc error getting client: the disk of the server is full")
+
+
+async def test_without_a_leader_the_text_is_that_of_consul(near: World, hub: Hub) -> None:
+    near.consensus.lead(0)
+    await near.until(lambda: not hub.contact.known_leader)
+    for request in (hub.read([NODES], Consistency.DEFAULT, timeout_s=0.05), near.role.reads.wait_until_fresh(Consistency.DEFAULT, 0.05)):
+        with pytest.raises(NoLeader, match=r"^No cluster leader$"):
+            await request

@@ -1,0 +1,274 @@
+"""The audit log: its lines, which writes it has, and its file."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import json
+import stat
+from collections.abc import AsyncIterator, Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from rostra.catalog.core.request_ids import shown_id
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving import audit_file
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.catalog.serving.audit import Change, Writer, changes, encode_line
+from rostra.catalog.serving.audit_file import AuditFile, AuditSettings
+from rostra.common.access.rules import read_rules
+from rostra.common.model.access import (
+    ANONYMOUS_TOKEN,
+    AccessKind,
+    AuthMethod,
+    BeginAccess,
+    BindingRule,
+    ExpireTokens,
+    Link,
+    Policy,
+    Role,
+    SetAccess,
+    Token,
+)
+from rostra.common.model.access import RemoveAccess as Remove
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
+from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
+from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.commands import COMMANDS
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.keys import CatalogVerb, CheckOperation, KeyOperation, KeyVerb, NodeOperation, ServiceOperation, Transaction
+from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
+from rostra.common.model.sessions import CreateSession, DestroySession, Session
+from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
+
+from ..conftest import World, stop
+
+ID, SECRET = "11111111-1111-1111-1111-111111111111", "22222222-2222-2222-2222-222222222222"
+N1, WEB = Node("n1", "10.0.0.1"), Service("w1", "web")
+ALIVE = Check("n1", "c1", "alive", output="SECRET")
+SET = KeyOperation(KeyVerb.SET, b"app/x", b"SECRET")
+
+TOUCHED: list[tuple[Command, list[Change]]] = [
+    (Registration(N1), [Change("register", "node", "n1")]),
+    (Registration(N1, skip_node_update=True, service=WEB), [Change("register", "service", "web", "w1", "n1")]),
+    (Registration(N1, True, checks=(ALIVE,)), [Change("register", "check", "alive", "c1", "n1")]),
+    (Deregistration("n1"), [Change("deregister", "node", "n1")]),
+    (Deregistration("n1", "w1"), [Change("deregister", "service", id="w1", node="n1")]),
+    (Deregistration("n1", "", "c1"), [Change("deregister", "check", id="c1", node="n1")]),
+    (CommandGroup((Registration(N1), Deregistration("n2"))), [Change("register", "node", "n1"), Change("deregister", "node", "n2")]),
+    (AutopilotChange(AutopilotConfiguration()), [Change("set", "autopilot configuration")]),
+    (RestorePart(b"", 0, b"SECRET", True), [Change("restore", "backup")]),
+    (CoordinateUpdate("n1", Coordinate()), [Change("set", "coordinate", node="n1")]),
+    (SET, [Change("set", "key", "app/x")]),
+    (SetQuery(PreparedQuery(ID, session=SECRET), create=True), [Change("create", "prepared query", id=ID[:8])]),
+    (KeyOperation(KeyVerb.DELETE_TREE, b"caf\xc3"), [Change("delete-tree", "key", "caf\\xc3")]),
+    (
+        Transaction(
+            (
+                SET,
+                KeyOperation(KeyVerb.GET, b"app/y"),
+                NodeOperation(CatalogVerb.CAS, N1),
+                ServiceOperation(CatalogVerb.DELETE, "n1", WEB),
+                CheckOperation(CatalogVerb.GET, ALIVE),
+                CheckOperation(CatalogVerb.SET, ALIVE),
+            )
+        ),
+        [
+            Change("set", "key", "app/x"),
+            Change("cas", "node", "n1"),
+            Change("delete", "service", "web", "w1", "n1"),
+            Change("set", "check", "alive", "c1", "n1"),
+        ],
+    ),
+    (Transaction((KeyOperation(KeyVerb.GET, b"app/y"),)), []),
+    (CreateSession(Session(ID, "n1", "lock")), [Change("create", "session", "lock", ID, "n1")]),
+    (DestroySession(ID), [Change("destroy", "session", id=ID)]),
+    (SetQuery(PreparedQuery(ID, "q", token="SECRET"), create=True), [Change("create", "prepared query", "q", ID)]),
+    (RemoveQuery(ID), [Change("delete", "prepared query", id=ID)]),
+    (SetAccess(Policy(ID, "p", rules="SECRET"), create=True), [Change("create", "policy", "p", ID)]),
+    (SetAccess(Role(ID, "r")), [Change("set", "role", "r", ID)]),
+    (SetAccess(Token(ID, "SECRET"), create=True), [Change("create", "token", id=ID)]),
+    (SetAccess(AuthMethod("k8s", "kubernetes", config="SECRET")), [Change("set", "auth method", "k8s")]),
+    (SetAccess(BindingRule(ID, "k8s", "service", "x")), [Change("set", "binding rule", id=ID)]),
+    (Remove(AccessKind.AUTH_METHOD, "k8s"), [Change("delete", "auth method", id="k8s")]),
+    (BeginAccess(Token(ID, "SECRET")), [Change("bootstrap", "token", id=ID)]),
+    (ExpireTokens(), [Change("expire", "token")]),
+]
+
+
+@pytest.mark.parametrize(("command", "expected"), TOUCHED)
+def test_a_line_names_what_a_command_touches_and_has_no_values(command: Command, expected: list[Change]) -> None:
+    touched = list(changes(command))
+    assert touched == expected
+    assert b"SECRET" not in encode_line(Writer(), touched, b"", 0, 0, CommandOutcome(1))
+
+
+def test_every_kind_of_command_is_known() -> None:
+    assert {type(command) for command, _ in TOUCHED} == {row.type for row in COMMANDS}
+
+
+def test_a_line_says_who_what_and_when() -> None:
+    text = encode_line(Writer(ID, "10.0.0.7", "10.0.0.1:3011"), list(changes(SET)), b"\x07", 10**18, 10**18 + 5_000_000, CommandOutcome(42))
+    assert text.endswith(b"\n")
+    assert json.loads(text) == {
+        "created_at": "2001-09-09T01:46:40.005000Z",
+        "event_type": "audit",
+        "payload": {
+            "id": "6f7d6965166bce6d55df70a5c2b68eb3",
+            "version": "1",
+            "type": "WriteEvent",
+            "timestamp": "2001-09-09T01:46:40Z",
+            "auth": {"accessor_id": ID},
+            "request": {
+                "changes": [{"verb": "set", "kind": "key", "name": "app/x"}],
+                "remote_addr": "10.0.0.7",
+                "agent_addr": "10.0.0.1:3011",
+            },
+            "response": {"outcome": "applied", "index": 42},
+        },
+    }
+
+
+@pytest.mark.parametrize(
+    ("error", "word"),
+    [(PermissionDenied("no \udcff"), "refused"), (Conflict("taken"), "failed"), (UnknownOutcome("lost"), "unknown")],
+)
+def test_a_line_says_why_a_write_was_not_done(error: RostraError, word: str) -> None:
+    response = json.loads(encode_line(Writer(), [], b"", 0, 0, CommandOutcome(0, error)))["payload"]["response"]
+    assert response["outcome"] == word
+    assert response["error"] == str(error).replace("\udcff", "\\udcff")
+
+
+# --- which writes are recorded ---
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    """With access control: the token SECRET may write keys under "app/"."""
+    access = AccessSettings(check_rules=lambda text: read_rules(text).warnings, initial_management="root")
+    world = World(access, AuditSettings(tmp_path / "logs" / "audit.json"))
+    world.start(InProcessChannel(world.handlers))
+    await world.role.start()
+    await world.until(lambda: world.role.ready)
+    world.consensus.lead(1, here=True)
+    await world.until(lambda: world.role.access.caller_now("root") is not None)
+    write = world.role.writes.write
+    await write(SetAccess(Policy(ID, "app", rules='key_prefix "app/" { policy = "write" }'), create=True))
+    await write(SetAccess(Token(ID, SECRET, policies=(Link(ID),)), create=True))
+    yield world
+    await stop(world.task)
+
+
+def recorded(world: World) -> list[dict[str, Any]]:
+    assert world.audit_settings is not None
+    return [json.loads(text)["payload"] for text in world.audit_settings.path.read_text().splitlines()]
+
+
+async def written(world: World, *writes: tuple[Command, str]) -> None:
+    """Writes on one stream, and waits for the results."""
+    numbered = [
+        NumberedWrite(number, prepare_write(command, bytes([number]) * 16), 1.0, secret, "10.0.0.7")
+        for number, (command, secret) in enumerate(writes, start=1)
+    ]
+    async with world.streams.write(1) as stream:
+        await stream.send(numbered)
+        left = len(numbered)
+        while left:
+            left -= len(await stream.receive())
+
+
+async def test_each_write_on_a_stream_is_recorded_once(world: World) -> None:
+    denied = KeyOperation(KeyVerb.SET, b"other", b"v")
+    await written(world, (SET, SECRET), (denied, SECRET), (denied, ""), (denied, "no such token"))
+    await world.until(lambda: len(recorded(world)) == 4)
+    numbers = {shown_id(bytes([number]) * 16): f"0{number}" for number in range(1, 5)}
+    lines = {numbers[line["id"]]: line for line in recorded(world)}
+    assert [lines[each]["auth"]["accessor_id"] for each in ("01", "02", "03", "04")] == [ID, ID, ANONYMOUS_TOKEN, "unknown"]
+    assert lines["01"]["response"] == {"outcome": "applied", "index": world.role.driver.state.applied_index}
+    assert [lines[each]["response"]["outcome"] for each in ("02", "03", "04")] == ["refused"] * 3
+    assert "lacks permission 'key:write' on \"other\"" in lines["02"]["response"]["error"]
+    assert {line["request"]["remote_addr"] for line in lines.values()} == {"10.0.0.7"}
+
+
+async def test_a_write_whose_client_left_is_recorded_as_unknown(world: World) -> None:
+    world.consensus.deaf = True
+    async with world.streams.write(1) as stream:
+        await stream.send([NumberedWrite(1, prepare_write(SET, b"1" * 16), 1.0, SECRET)])
+        await world.until(lambda: len(world.role.writes) == 1)
+    await world.until(lambda: len(recorded(world)) == 1)
+    assert recorded(world)[0]["response"]["outcome"] == "unknown"
+
+
+async def test_a_write_of_a_task_is_recorded_with_its_outcome(world: World) -> None:
+    audit = world.role.audit
+    with audit.record(SET, b"1") as recording:
+        recording.outcome = CommandOutcome(7)
+    with pytest.raises(Conflict), audit.record(Change("remove", "server", "n3")):
+        raise Conflict("it leads")
+    with pytest.raises(Unavailable), audit.record(SET):
+        raise Unavailable("neither done nor refused: it has no line")
+    await world.until(lambda: len(recorded(world)) == 2)
+    first, second = recorded(world)
+    assert first["response"] == {"outcome": "applied", "index": 7}
+    assert second["request"]["changes"] == [{"verb": "remove", "kind": "server", "name": "n3"}]
+    assert second["response"] == {"outcome": "failed", "error": "it leads"}
+
+
+# --- the file ---
+
+
+def ends_with(path: Path, text: bytes) -> bool:
+    return path.is_file() and path.read_bytes().endswith(text)
+
+
+async def until(condition: Callable[[], bool]) -> None:
+    for _ in range(5000):
+        if condition():
+            return
+        await asyncio.sleep(0.001)
+    raise AssertionError
+
+
+async def test_the_file_is_rotated_and_only_for_its_owner(tmp_path: Path) -> None:
+    path = tmp_path / "logs" / "audit.json"
+    file = AuditFile(AuditSettings(path, rotate_bytes=250, rotate_max_files=2))
+    await file.open()
+    task = asyncio.create_task(file.run())
+    for number in range(10):
+        file.append(b"%090d\n" % number)
+        await until(partial(ends_with, path, b"%d\n" % number))
+    assert len(list(path.parent.glob("audit-*.json"))) == 2
+    assert {stat.S_IMODE(each.stat().st_mode) for each in path.parent.iterdir()} == {0o600}
+    file.append(b"last\n")
+    await stop(task)
+    assert path.read_bytes().endswith(b"last\n"), "a stopping catalog writes what is left"
+
+
+async def test_a_file_that_cannot_be_opened_prevents_the_start(tmp_path: Path) -> None:
+    (tmp_path / "file").touch()
+    with pytest.raises(Unavailable, match=r"audit log .* cannot be written"):
+        await AuditFile(AuditSettings(tmp_path / "file" / "audit.json")).open()
+
+
+async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(audit_file, "TRY_AGAIN_S", 0.01)
+    monkeypatch.setattr(audit_file, "MAX_QUEUE_BYTES", 10)
+    path = tmp_path / "audit.json"
+    path.symlink_to("/dev/full")
+    file = AuditFile(AuditSettings(path))
+    await file.open()
+    task = asyncio.create_task(file.run())
+    for text in (b"one\n", b"two\n", b"three\n"):
+        file.append(text)
+    await asyncio.sleep(0.03)
+    path.unlink()
+    await until(partial(ends_with, path, b"two\n"))
+    file.append(b"four\n")
+    with contextlib.suppress(asyncio.CancelledError):
+        await stop(task)
+    assert path.read_bytes() == b"one\ntwo\nfour\n"

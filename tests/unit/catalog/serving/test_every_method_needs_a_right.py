@@ -1,0 +1,187 @@
+"""Every method of the catalog's services, from the contracts: a new method without a request here fails."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from google.protobuf.message import Message
+from grpc import aio
+
+from rostra.common.rpc.caller import acting_for
+from rostra.v1 import (
+    acl_pb2,
+    acl_pb2_grpc,
+    acl_replication_pb2,
+    acl_replication_pb2_grpc,
+    catalog_pb2,
+    catalog_pb2_grpc,
+    console_pb2,
+    console_pb2_grpc,
+    keys_pb2,
+    keys_pb2_grpc,
+    queries_pb2,
+    queries_pb2_grpc,
+    registration_pb2,
+    registration_pb2_grpc,
+    sessions_pb2,
+    sessions_pb2_grpc,
+    snapshot_pb2,
+    snapshot_pb2_grpc,
+)
+
+from ..conftest import World, stop
+from ..discovery.test_operators import Servers
+from ..guarded import MANAGEMENT, POLICY, QUERY, ROLE, SESSION, TOKEN, settings, start
+from ..helpers import op
+
+SERVICES = {
+    "CatalogService": (catalog_pb2, catalog_pb2_grpc.CatalogServiceStub),
+    "KeyValueService": (keys_pb2, keys_pb2_grpc.KeyValueServiceStub),
+    "SessionService": (sessions_pb2, sessions_pb2_grpc.SessionServiceStub),
+    "RegistrationService": (registration_pb2, registration_pb2_grpc.RegistrationServiceStub),
+    "ConsoleService": (console_pb2, console_pb2_grpc.ConsoleServiceStub),
+    "QueryService": (queries_pb2, queries_pb2_grpc.QueryServiceStub),
+    "SnapshotService": (snapshot_pb2, snapshot_pb2_grpc.SnapshotServiceStub),
+    "AclService": (acl_pb2, acl_pb2_grpc.AclServiceStub),
+    "AclReplicationService": (acl_replication_pb2, acl_replication_pb2_grpc.AclReplicationServiceStub),
+}
+METHODS = {method.name: method for name, (module, _) in SERVICES.items() for method in module.DESCRIPTOR.services_by_name[name].methods}
+
+OPEN = {
+    "ListDatacenters": "the names of datacenters are no secret, and clients look for them before they have a token",
+    "BootstrapAcl": "it makes the first token",
+    "BootstrapAclWithSecret": "it makes the first token",
+    "LoginAcl": "the credentials of another system are the right",
+    "LogoutAcl": "it removes the token that calls it",
+    "GetAclReplication": "it has no records, and Consul asks for no right either",
+    "ExplainAcl": "it tells callers what they may do; to ask about others needs acl:read",
+    "ExecuteQuery": "as in Consul, a query may be used by everybody; it finds only instances that the token may see",
+    "ResolveAclToken": "who has the secret of a token may know what it allows",
+}
+"""The methods that need no right, and why."""
+
+REQUESTS: dict[str, dict[str, Any]] = {
+    "Register": {"registration": {"node": {"name": "n9", "address": "10.0.0.9"}}},
+    "Deregister": {"deregistration": {"node": "n1", "service_id": "web"}},
+    "GetAutopilot": {},
+    "SetAutopilot": {"change": {"configuration": {"max_trailing_logs": 300}}},
+    "GetServers": {},
+    "RemoveServer": {"id": {"node_id": "id-b", "store_id": "store"}},
+    "HandOverLeadership": {"node_id": "id-b"},
+    "AuthorizeOperation": {"operation": catalog_pb2.GOSSIP_OPERATION_LIST_KEYS},
+    "UpdateCoordinate": {"update": {"node": "n1", "coordinate": {"vec": [0.0] * 8, "error": 1.5, "height": 1e-5}}},
+    "ListNodeCoordinates": {"told_only": True},
+    "FireEvent": {"event": {"name": "deploy", "id": SESSION}},
+    "ListNodes": {},
+    "ListServices": {},
+    "ListServiceInstances": {"service": "web"},
+    "ListNodeServices": {"node": "n1"},
+    "ListChecks": {"node": "n1"},
+    "GetKeys": {"keys": [b"app/x"]},
+    "ListKeyValues": {},
+    "PutKey": {"key": b"app/x", "value": b"new"},
+    "DeleteKeys": {"key": b"app/", "with_prefix": True},
+    "Transact": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_SET, "key": b"app/x"}}]}},
+    "StreamTransaction": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_GET_TREE, "key": b"app/"}}]}},
+    "WatchKeys": {"with_prefix": True},
+    "CreateSession": {"session": {"node": "n1"}},
+    "DestroySession": {"id": SESSION},
+    "RenewSession": {"id": SESSION},
+    "RenewSessions": {"ids": [SESSION]},
+    "ListSessions": {},
+    "Elect": {"key": b"leader", "session": {"node": "n1"}},
+    "RegisterProgram": {
+        "registration": {"node": {"id": SESSION[:-1] + "9", "name": "n9", "address": "10.0.0.9"}, "service": {"name": "x"}}
+    },
+    "GetOverview": {},
+    "ListServiceHealth": {},
+    "ListNodeHealth": {},
+    "ListInstances": {"node": "n1"},
+    "ListChanges": {},
+    "GetServiceHistory": {"service": "web"},
+    "GetNodeImpact": {"node": "n1"},
+    "ListLocks": {},
+    "Find": {"query": "web"},
+    "CreateQuery": {"query": {"name": "new", "service": {"service": "web"}}},
+    "UpdateQuery": {"query": {"id": QUERY, "name": "query", "service": {"service": "db"}}},
+    "DeleteQuery": {"id": QUERY},
+    "ListQueries": {},
+    "ExplainQuery": {"query": "query"},
+    "SaveSnapshot": {},
+    "RestoreSnapshot": {"header": {}},
+    "SetAclRecord": {"record": {"policy": {"name": "new"}}, "create": True},
+    "CloneAclToken": {"accessor_id": TOKEN},
+    "DeleteAclRecord": {"kind": acl_pb2.ACL_KIND_POLICY, "id": POLICY},
+    "GetAclRecord": {"kind": acl_pb2.ACL_KIND_ROLE, "id": ROLE},
+    "WatchAclRecords": {"tokens": True},
+    "ListAclRecords": {"kind": acl_pb2.ACL_KIND_TOKEN},
+}
+"""The requests that show or change something if the caller may."""
+ELSEWHERE = {"AuthorizeOperation", "RemoveServer", "RenewSessions"}
+"""What they do is seen neither in the answer nor in the log."""
+NOT_RECORDS = {"hides_keys", "meta", "index", "present", "more", "position", "now_ms", "reaches_ms", "time_ms"}
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    world = await start(settings(tmp_path))
+    Servers(world, "a", "b")
+    await world.role.writes.write(op("lock", b"app/lock", session=SESSION))
+    yield world
+    await stop(world.task)
+
+
+async def first_answer(world: World, method: str) -> Message:
+    """Calls the method. Of a stream, returns the first message, or an empty one."""
+    descriptor = METHODS[method]
+    request = descriptor.input_type._concrete_class(**REQUESTS[method])
+    call = getattr(SERVICES[descriptor.containing_service.name][1](world.channel), method)
+    if not descriptor.server_streaming:
+        answer: Message = await call(request)
+        return answer
+    stream = call() if descriptor.client_streaming else call(request)
+    if descriptor.client_streaming:
+        await stream.write(request)
+    answer = await stream.read()
+    stream.cancel()
+    return descriptor.output_type._concrete_class() if answer is aio.EOF else answer
+
+
+def shows(answer: Message) -> set[str]:
+    """The fields of the answer that say something about a record. Zeros do not, but the choice of a ``oneof`` does."""
+    fields = [(field, value) for field, value in answer.ListFields() if field.name not in NOT_RECORDS]
+    return {field.name for field, value in fields if field.containing_oneof is not None or _says(value)}
+
+
+def _says(value: Any) -> bool:
+    if isinstance(value, Message):
+        return bool(shows(value))
+    return bool(value) if isinstance(value, str | bytes | int | float) else any(map(_says, value))
+
+
+@pytest.mark.parametrize("method", sorted(METHODS.keys() - OPEN.keys()))
+async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, method: str) -> None:
+    assert method in REQUESTS, "a new method needs a request here, or a reason in OPEN"
+    before = world.role.driver.state.applied_index
+    try:
+        refused = await first_answer(world, method)
+    except aio.AioRpcError as error:
+        assert (error.code().name, str(error.details()).split(":")[0]) == ("PERMISSION_DENIED", "Permission denied")  # noqa: PT017
+    else:
+        if method == "Transact":
+            assert refused.result.errors[0].message.startswith("Permission denied")
+        else:
+            assert not shows(refused)
+    assert world.role.driver.state.applied_index == before
+    assert not world.gossip.user_events
+    with acting_for(MANAGEMENT):
+        answer = await first_answer(world, method)
+    assert shows(answer) or world.role.driver.state.applied_index > before or method in ELSEWHERE
+
+
+def test_methods_without_a_right_are_few_and_exist() -> None:
+    assert OPEN.keys() <= METHODS.keys()
+    assert not OPEN.keys() & REQUESTS.keys()

@@ -1,0 +1,52 @@
+"""Requests that only the leader can answer, when it does not."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from rostra.catalog.serving.leader_channel import LeaderChannel
+from rostra.common.model.consensus import Leadership
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import NoLeader, NotReady, Timeout
+
+from ..fake_consensus_servicer import IDENTITY
+
+
+def channel_to(leadership: Leadership) -> tuple[LeaderChannel, SimpleNamespace]:
+    watch = SimpleNamespace(current=leadership)
+    return LeaderChannel(IDENTITY, watch, lambda address, datacenter: InProcessChannel(Handlers())), watch
+
+
+async def here() -> str:
+    return "answered by the new leader"
+
+
+async def test_what_a_paused_leader_does_not_answer_goes_to_the_next_one() -> None:
+    leader, watch = channel_to(Leadership(term=1, leader="s1", leader_address="s1:8300"))
+
+    async def there(channel: object) -> str:
+        watch.current = Leadership(term=2, leader="n1", leader_address="n1:8300", is_leader=True)
+        raise Timeout("no answer")
+
+    assert await leader.ask(here, there, 60.0) == "answered by the new leader"
+
+
+@pytest.mark.parametrize(
+    ("leadership", "text"),
+    [
+        (Leadership(), "No cluster leader"),
+        (
+            Leadership(leader="s1", leader_address="s1:8300"),
+            "rpc error getting client: the leader s1 does not serve requests now: starting",
+        ),
+    ],
+)
+async def test_a_leader_that_is_not_ready_is_no_missing_leader(leadership: Leadership, text: str) -> None:
+    async def there(channel: object) -> str:
+        raise NotReady("starting")
+
+    with pytest.raises(NoLeader, match=f"^{text}$"):
+        await channel_to(leadership)[0].ask(here, there, 0.0)

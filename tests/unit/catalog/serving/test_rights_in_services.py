@@ -1,0 +1,239 @@
+"""What a token with some rights gets from the catalog's services. ``test_command_rights`` has the rights of each command."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+from prometheus_client import REGISTRY
+
+from rostra.common.model.access import AccessKind, AuthMethod, Policy, RemoveAccess, SetAccess, Token, digest
+from rostra.common.model.catalog import Deregistration, Node, Registration, Service
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import Transaction
+from rostra.common.model.topics import NODES
+from rostra.common.role_clients.access import AccessClient
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.status import error_from_rpc
+from rostra.common.tls.authority import make_authority
+from rostra.common.tls.material import utc_now
+from rostra.errors import PermissionDenied, RostraError
+from rostra.v1 import catalog_pb2, keys_pb2, sessions_pb2
+from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+from rostra.v1.sessions_pb2_grpc import SessionServiceStub
+
+from ..conftest import World, stop
+from ..guarded import MANAGEMENT, METHOD, TOKEN, settings, start, token
+from ..helpers import op
+
+APP = 'key_prefix "app/" { policy = "write" }'
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    world = await start(settings(tmp_path))
+    yield world
+    await stop(world.task)
+
+
+async def delete_token(world: World, secret: str) -> None:
+    found = world.role.driver.state.store.access.tokens.find(digest(secret))
+    assert found is not None
+    await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, found.accessor_id))
+
+
+async def change_rules(world: World, secret: str, rules: str) -> None:
+    access = world.role.driver.state.store.access
+    found = access.tokens.find(digest(secret))
+    assert found is not None
+    policy = access.policies.get(found.policies[0].id)
+    assert policy is not None
+    await world.role.writes.write(SetAccess(replace(policy, rules=rules)))
+
+
+async def test_a_filter_expression_and_metadata_say_nothing_about_hidden_records(world: World) -> None:
+    secret = Node("secret", "10.0.0.2", meta={"rack": "a"})
+    await world.role.writes.write(Registration(secret, service=Service("web", "web")))
+    stub = CatalogServiceStub(world.channel)
+    with acting_for(await token(world, 'node "n1" { policy = "read" } service_prefix "" { policy = "read" }')):
+        assert [node.name for node in (await world.client.list_nodes()).value] == ["n1"]
+        assert not (await world.client.list_nodes(ReadOptions(filter='Meta.rack == "a"'))).value
+        assert [service.name for service in (await world.client.list_services()).value] == ["web"]
+        assert not (await stub.ListServices(catalog_pb2.ListServicesRequest(node_meta={"rack": "a"}))).services
+        assert [found.node.name for found in (await world.client.list_service_instances("web")).value] == ["n1"]
+    with acting_for(await token(world, 'node "n1" { policy = "read" }')):
+        found = await stub.ListNodeServices(catalog_pb2.ListNodeServicesRequest(node="n1"))
+        assert (found.node.name, len(found.services), [check.check_id for check in found.checks]) == ("n1", 0, ["alive"])
+
+
+async def test_a_kept_answer_is_only_for_those_who_may_read_the_key(world: World) -> None:
+    world.consensus.knows_at_once = True
+    with acting_for(await token(world, APP)):
+        assert (await world.keys.get([b"app/x"])).results[0].record.value == b"value"
+        assert world.keys.get_at_once([b"app/x"]) is not None
+    assert world.keys.get_at_once([b"app/x"]) is None
+    with pytest.raises(PermissionDenied, match=r"lacks permission 'key:read' on \"app/x\""):
+        await world.keys.get([b"app/x"])
+    with pytest.raises(PermissionDenied):
+        await world.keys.get([b"missing"])
+
+
+async def test_the_gateway_of_the_process_gets_only_keys_that_the_token_may_read(world: World) -> None:
+    world.consensus.knows_at_once = True
+    near = world.role.near_keys
+    with acting_for(await token(world, APP)):
+        found = near.get_at_once([b"app/x"], Consistency.DEFAULT)
+        assert found is not None
+        assert [each.record and each.record.value for each in found.keys] == [b"value"]
+        assert near.get_at_once([b"app/x", b"other"], Consistency.DEFAULT) is None
+    assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
+    with acting_for("unknown"):
+        assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
+
+
+async def test_of_several_keys_each_is_refused_for_itself(world: World) -> None:
+    with acting_for(await token(world, APP)):
+        hidden, shown = (await world.keys.get([b"other", b"app/x"])).results
+    assert (hidden.index, hidden.HasField("record"), hidden.refusal.startswith("Permission denied")) == (0, False, True)
+    assert (shown.record.value, shown.refusal) == (b"value", "")
+
+
+async def listed(world: World, prefix: bytes = b"", **more) -> list[bytes]:
+    return [record.key async for _, part in world.keys.list(prefix, **more) for record in part]
+
+
+async def test_lists_of_keys_leave_out_what_is_hidden(world: World) -> None:
+    for key in (b"a/hidden", "app/größe".encode(), b"app/y/1", b"app/y/2", b"z"):
+        await world.role.writes.write(op("set", key))
+    for number in range(600):  # more than a part
+        await world.role.writes.write(op("set", b"aa/%d" % number))
+    with acting_for(await token(world, APP + 'key "app/größe" { policy = "deny" }')):
+        assert await listed(world) == [b"app/x", b"app/y/1", b"app/y/2"]
+        assert await listed(world, limit=1) == [b"app/x"]
+        assert await listed(world, names_only=True, separator=b"/") == [b"app/"]
+        assert await listed(world, b"app/", names_only=True, separator=b"/") == [b"app/x", b"app/y/"]
+        assert await listed(world, b"a/") == []
+
+
+async def test_with_the_key_list_policy_a_list_needs_its_own_right(tmp_path: Path) -> None:
+    world = await start(settings(tmp_path, key_list_policy=True))
+    with acting_for(await token(world, 'key_prefix "app/" { policy = "read" }')), pytest.raises(PermissionDenied, match="key:list"):
+        await listed(world, b"app/")
+    with acting_for(await token(world, 'key_prefix "app/" { policy = "list" } key "app/x" { policy = "deny" }')):
+        assert await listed(world, b"app/") == []
+    await stop(world.task)
+
+
+async def test_a_transaction_names_the_writes_and_leaves_out_the_reads_that_are_not_allowed(world: World) -> None:
+    """Compared with Consul 1.8.7. Only a missing key that may not be read is different: Consul says that it does not exist."""
+    with acting_for(await token(world, APP)):
+        reads = Transaction((op("get", b"app/x"), op("get", b"hidden"), op("get", b"missing"), op("get-tree", b"")))
+        for transaction in (reads, Transaction((*reads.operations, op("set", b"app/x", b"new")))):
+            _, result = await world.keys.transact(transaction)
+            assert {record.key for record in result.results} == {b"app/x"}
+        before = world.role.driver.state.applied_index
+        refused = Transaction((op("set", b"app/x"), op("set", b"other"), op("check-index", b"other", index=1)))
+        _, result = await world.keys.transact(refused)
+        assert [(error.operation, error.message.split(":")[0]) for error in result.errors] == [
+            (1, "Permission denied"),
+            (2, "Permission denied"),
+        ]
+        assert world.role.driver.state.applied_index == before
+
+
+async def test_a_repeated_write_needs_no_right_on_what_it_removed(world: World) -> None:
+    with acting_for(await token(world, 'service "web" { policy = "write" }')):
+        index = await world.client.deregister(Deregistration("n1", "web"), request_id=b"1" * 16)
+        assert await world.client.deregister(Deregistration("n1", "web"), request_id=b"1" * 16) == index
+        with pytest.raises(PermissionDenied, match="node:write"):
+            await world.client.deregister(Deregistration("n1", "web"), request_id=b"2" * 16)
+
+
+async def test_a_watch_follows_the_rights_of_its_token(world: World) -> None:
+    secret = await token(world, APP)
+    with acting_for(secret):
+        watch = KeyValueServiceStub(world.channel).WatchKeys(keys_pb2.WatchKeysRequest(with_prefix=True))
+        present = await watch.read()
+        assert (present.present, [record.key for record in present.changed]) == (True, [b"app/x"])
+        await world.role.writes.write(op("set", b"other", b"hidden"))
+        await world.role.writes.write(op("delete", b"other"))
+        await world.role.writes.write(op("set", b"app/y"))
+        assert [record.key for record in (await watch.read()).changed] == [b"app/y"]
+        await change_rules(world, secret, 'key "app/y" { policy = "read" }')
+        other = await watch.read()
+        assert (other.present, [record.key for record in other.changed]) == (True, [b"app/y"])
+        resumed = KeyValueServiceStub(world.channel).WatchKeys(keys_pb2.WatchKeysRequest(with_prefix=True, after=present.position))
+        assert (await resumed.read()).present, "with other rights, a position is no longer valid"
+        resumed.cancel()
+        await delete_token(world, secret)
+        with pytest.raises(Exception) as ended:  # noqa: PT011 (the error of gRPC)
+            await watch.read()
+    assert str(error_from_rpc(ended.value)) == "ACL not found"
+
+
+@pytest.mark.parametrize("way", ["the token is deleted", "the right on the key is lost"])
+async def test_a_candidate_stops_leading_when_its_token_may_no_longer_write_the_key(world: World, way: str) -> None:
+    on_session = 'session "n1" { policy = "write" }'
+    secret = await token(world, APP + on_session)
+    with acting_for(secret):
+        election = SessionServiceStub(world.channel).Elect()
+        await election.write(sessions_pb2.ElectRequest(key=b"app/leader", session=sessions_pb2.Session(node="n1")))
+        while not (await election.read()).leads:
+            pass
+        await (delete_token(world, secret) if way == "the token is deleted" else change_rules(world, secret, on_session))
+        assert not (await election.read()).leads
+        with pytest.raises(Exception) as ended:  # noqa: PT011 (the error of gRPC)
+            await election.read()
+    assert isinstance(error_from_rpc(ended.value), PermissionDenied)
+    await world.until(lambda: len(world.role.driver.state.store.sessions) == 1)
+
+
+async def test_a_waiting_read_ends_when_its_token_is_deleted(world: World) -> None:
+    secret = await token(world, 'node_prefix "" { policy = "read" }')
+    with acting_for(secret):
+        index = (await world.client.list_nodes()).index
+        waiting = asyncio.create_task(world.client.list_nodes(ReadOptions(wait_index=index, wait_s=60.0)))
+    await world.until(lambda: NODES in world.role.driver.publications._waiting)
+    await delete_token(world, secret)
+    with pytest.raises(PermissionDenied, match="ACL not found"):
+        await waiting
+
+
+async def test_who_may_only_read_access_control_sees_no_secret(world: World) -> None:
+    access: AccessClient = world.access
+    with acting_for(MANAGEMENT):
+        shown = (await access.get(AccessKind.TOKEN, TOKEN)).value
+        await access.set(replace(METHOD, name="k", type="kubernetes", config=KUBERNETES), create=True)
+    assert isinstance(shown, Token)
+    assert shown.secret_id == MANAGEMENT
+    with acting_for(await token(world, 'acl = "read"')):
+        hidden, method = (await access.get(AccessKind.TOKEN, TOKEN)).value, (await access.get(AccessKind.AUTH_METHOD, "k")).value
+        listed = (await access.list(AccessKind.AUTH_METHOD)).value
+        with pytest.raises(PermissionDenied, match="acl:write"):
+            await access.set(Policy("", "new"), create=True)
+    assert isinstance(hidden, Token)
+    assert hidden.secret_id == "<hidden>"
+    assert isinstance(method, AuthMethod)
+    assert ACCOUNT not in method.config
+    assert "Host" in method.config
+    assert not any("eyJ" in each.config for each in listed if isinstance(each, AuthMethod))
+
+
+CERTIFICATE = make_authority(utc_now(), 40).certificate.decode()
+ACCOUNT = "eyJhbGciOiJSUzI1NiJ9.e30.eA"
+KUBERNETES = json.dumps({"Host": "https://k", "CACert": CERTIFICATE, "ServiceAccountJWT": ACCOUNT})
+
+
+async def test_refusals_and_tokens_are_counted(world: World) -> None:
+    labels = {"service": "rostra.v1.KeyValueService", "method": "GetKeys"}
+    before = REGISTRY.get_sample_value("rostra_access_refused_total", labels) or 0.0
+    with pytest.raises(RostraError):
+        await world.keys.get([b"app/x"])
+    assert REGISTRY.get_sample_value("rostra_access_refused_total", labels) == before + 1
+    await world.until(lambda: REGISTRY.get_sample_value("rostra_catalog_tokens_count", {"auth_method": ""}) == 2)

@@ -1,0 +1,257 @@
+"""SessionService: sessions, their time to live, and elections."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from grpc import aio
+
+from rostra.common.model.catalog import SERF_HEALTH
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.sessions import Session
+from rostra.common.rpc.status import error_from_rpc
+from rostra.errors import BadRequest, Conflict, NotFound, NotReady, RostraError
+from rostra.v1 import common_pb2, sessions_pb2
+from rostra.v1.sessions_pb2_grpc import SessionServiceStub
+
+from ..conftest import World
+from ..fake_consensus_servicer import IDENTITY
+from ..helpers import alive, registration
+
+TTL = "10s"
+
+
+@pytest.fixture
+async def ready(world: World) -> World:
+    """This server leads, and there is a node for the sessions."""
+    world.consensus.lead(1, here=True)
+    await world.client.register(registration("a"))
+    return world
+
+
+def session(**more) -> Session:
+    return Session("", "a", **more)
+
+
+async def ids(world: World) -> list[str]:
+    return [each.id for each in (await world.sessions.list())[0]]
+
+
+async def test_a_session_is_created_found_and_destroyed(ready: World) -> None:
+    made, index = await ready.sessions.create(session(name="worker", ttl=TTL, lock_delay_ns=5))
+    (found,), meta = await ready.sessions.list(session_id=made.upper())
+    assert found == Session(made, "a", "worker", 5, ttl=TTL, create_index=index, modify_index=index)
+    assert meta.index == index
+    assert (await ready.sessions.list(node="A"))[0] == [found]
+    assert (await ready.sessions.list(node="b"))[0] == []
+    await ready.sessions.destroy(made)
+    await ready.sessions.destroy(made)
+    assert await ids(ready) == []
+
+
+async def test_a_session_without_a_node_is_bound_to_the_server_that_answers(ready: World) -> None:
+    await ready.client.register(registration(IDENTITY.name, checks=alive()))
+    made, _ = await ready.sessions.create(Session("", ""))
+    (found,), _ = await ready.sessions.list(session_id=made)
+    assert (found.node, found.node_checks) == (IDENTITY.name, (SERF_HEALTH,))
+
+
+async def test_a_repeated_creation_has_the_session_of_the_first(ready: World) -> None:
+    first = await ready.sessions.create(session(), request_id=b"0123456789abcdef")
+    assert await ready.sessions.create(session(), request_id=b"0123456789abcdef") == first
+    assert await ids(ready) == [first[0]]
+
+
+@pytest.mark.parametrize(
+    ("ttl", "text"),
+    [
+        ("9s", r"Invalid Session TTL '9000000000', must be between \[10s=24h0m0s\]"),
+        ("25h", r"Invalid Session TTL '90000000000000', must be between \[10s=24h0m0s\]"),
+        ("10", "Invalid Session TTL: .* needs a unit"),
+    ],
+)
+async def test_a_time_to_live_outside_the_limits_is_refused(ready: World, ttl: str, text: str) -> None:
+    with pytest.raises(BadRequest, match=text):
+        await ready.sessions.create(session(ttl=ttl))
+    assert await ids(ready) == []
+
+
+async def test_a_renewal_tells_when_the_session_ends(ready: World) -> None:
+    made, _ = await ready.sessions.create(session(ttl=TTL))
+    renewed, ends_in_s = await ready.sessions.renew(made)
+    assert (renewed.id, ends_in_s) == (made, 20.0)
+    endless, _ = await ready.sessions.create(session())
+    assert (await ready.sessions.renew(endless))[1] is None
+    with pytest.raises(NotFound, match="Session id 'none' not found"):
+        await ready.sessions.renew("none")
+
+
+async def test_a_session_that_is_not_renewed_ends(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    lasting, _ = await ready.sessions.create(session())
+    monkeypatch.setattr("rostra.catalog.sessions.timers.parse_duration", lambda text: 0.05)
+    await ready.sessions.create(session(ttl=TTL))
+    await ready.until(lambda: len(ready.role.driver.state.store.sessions) == 1)
+    assert await ids(ready) == [lasting]
+
+
+async def test_only_the_leader_ends_sessions(near: World) -> None:
+    await near.client.register(registration("a"))
+    await near.sessions.create(session(ttl=TTL))
+    assert near.role.session_expiry._timers.next_end is None
+    near.consensus.lead(1, here=True)
+    await near.until(lambda: near.role.session_expiry._timers.next_end is not None)
+
+
+async def test_a_new_leader_gives_every_session_its_whole_time_again(ready: World) -> None:
+    await ready.sessions.create(session(ttl=TTL))
+    timers = ready.role.session_expiry._timers
+    await ready.until(lambda: timers.next_end is not None)
+    before = timers.next_end
+    ready.consensus.lead(2, here=True)
+    await ready.until(lambda: (timers.next_end or 0.0) > before)
+
+
+async def test_a_blocking_list_waits_for_the_next_change(ready: World) -> None:
+    made, index = await ready.sessions.create(session())
+    waiting = asyncio.create_task(ready.sessions.list(common_pb2.ReadOptions(wait_index=index)))
+    await ready.keys.write(KeyOperation(KeyVerb.SET, b"k"))
+    assert not waiting.done()
+    await ready.sessions.destroy(made)
+    found, meta = await waiting
+    assert (found, meta.index) == ([], index + 2)
+
+
+# --- elections ---
+
+
+class Candidacy:
+    """One open election stream, and what it heard last."""
+
+    def __init__(self, world: World, value: bytes, **more: Any) -> None:
+        self.call = SessionServiceStub(world.channel).Elect()
+        self.first = sessions_pb2.ElectRequest(key=b"leader", value=value, **more)
+
+    async def start(self) -> sessions_pb2.ElectResponse:
+        await self.call.write(self.first)
+        return await self.call.read()
+
+    async def until(self, condition: Callable[[sessions_pb2.ElectResponse], bool]) -> sessions_pb2.ElectResponse:
+        async with asyncio.timeout(20):
+            while not condition(answer := await self.call.read()):
+                pass
+        return answer
+
+    async def end(self) -> RostraError:
+        """The error that ends the stream. What was said before it may be lost, and must not be that the candidate leads."""
+        try:
+            while True:
+                assert not (await self.call.read()).leads
+        except aio.AioRpcError as error:
+            return error_from_rpc(error)
+
+
+def in_session(**more: Any) -> Any:
+    return sessions_pb2.Session(node="a", ttl=TTL, **more)
+
+
+async def test_one_candidate_leads_and_the_next_follows_when_it_leaves(ready: World) -> None:
+    one, two = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**10)), Candidacy(ready, b"two", session=in_session())
+    await one.start()
+    first = await one.until(lambda answer: answer.leads)
+    assert (first.lock_index, first.leader_value) == (1, b"one")
+    second = await two.start()
+    if not second.leader_value:
+        second = await two.until(lambda answer: answer.leader_value != b"")
+    assert (second.leads, second.lock_index, second.leader_value) == (False, 0, b"one")
+    await one.call.done_writing()
+    taken = await two.until(lambda answer: answer.leads)
+    assert (taken.lock_index, taken.leader_value) == (2, b"two")
+    two.call.cancel()
+    await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
+
+
+async def test_the_leader_can_change_its_value(ready: World) -> None:
+    one = Candidacy(ready, b"one", session=in_session())
+    await one.start()
+    await one.until(lambda answer: answer.leads)
+    await one.call.write(sessions_pb2.ElectRequest(value=b"new"))
+    assert (await one.until(lambda answer: answer.leader_value == b"new")).lock_index == 1
+    one.call.cancel()
+
+
+async def test_a_broken_stream_frees_the_key_after_the_lock_delay(ready: World) -> None:
+    one = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**15))
+    await one.start()
+    await one.until(lambda answer: answer.leads)
+    one.call.cancel()
+    await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
+    made, _ = await ready.sessions.create(session())
+    refused = await ready.keys.write(KeyOperation(KeyVerb.LOCK, b"leader", session=made))
+    assert not refused.applied
+    assert "lock delay" in refused.reason
+
+
+async def test_a_stream_that_breaks_while_its_session_is_created_leaves_none(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    servicer, is_created, is_broken = ready.role.sessions_servicer, asyncio.Event(), asyncio.Event()
+    create = servicer._create
+
+    async def create_slowly(*arguments: Any) -> Any:
+        created = await create(*arguments)
+        is_created.set()
+        await is_broken.wait()
+        return created
+
+    async def requests() -> Any:
+        yield sessions_pb2.ElectRequest(key=b"leader", session=sessions_pb2.Session(node="a", ttl="1h"))
+
+    monkeypatch.setattr(servicer, "_create", create_slowly)
+    answer = asyncio.ensure_future(anext(servicer.Elect(requests(), None)))
+    await is_created.wait()
+    answer.cancel()
+    is_broken.set()
+    await ready.until(lambda: not len(ready.role.driver.state.store.sessions))
+
+
+async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
+    one = Candidacy(ready, b"one", session=in_session())
+    answer = await one.start()
+    await one.until(lambda answer: answer.leads)
+    await ready.sessions.destroy(answer.session)
+    assert isinstance(await one.end(), Conflict)
+
+
+async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 0.3)
+    one = Candidacy(ready, b"one", session=in_session())
+    started = time.monotonic()
+    await one.start()
+    await one.until(lambda answer: answer.leads)
+    ready.consensus.lead(0)
+    assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
+    assert time.monotonic() - started >= 0.3
+    ready.consensus.lead(2, here=True)
+    ready.consensus.answer_rounds()  # a renewal may have asked in the moment when the leader was lost
+    await one.until(lambda answer: answer.leads)
+    one.call.cancel()
+
+
+async def test_a_stopping_catalog_gives_the_locks_back(ready: World) -> None:
+    one = Candidacy(ready, b"one", session=in_session(lock_delay_ns=10**15))
+    await one.start()
+    await one.until(lambda answer: answer.leads)
+    await ready.role.sessions_servicer.stop()
+    assert isinstance(await one.end(), NotReady)
+    made, _ = await ready.sessions.create(session())
+    assert (await ready.keys.write(KeyOperation(KeyVerb.LOCK, b"leader", session=made))).applied
+
+
+async def test_an_election_needs_a_key(ready: World) -> None:
+    call = SessionServiceStub(ready.channel).Elect()
+    await call.write(sessions_pb2.ElectRequest(value=b"one"))
+    with pytest.raises(aio.AioRpcError, match="Missing key name"):
+        await call.read()
+    assert await ids(ready) == []

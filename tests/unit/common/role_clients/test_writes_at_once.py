@@ -1,0 +1,76 @@
+"""Writes in a node with one server and its log in memory. Within one process they need no turn of the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from rostra.catalog.core.results import CommandOutcome
+from rostra.common.model.catalog import Node, Registration, Service
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import Conflict
+
+from .conftest import World
+
+
+def put(key: str, value: str = "") -> KeyOperation:
+    return KeyOperation(KeyVerb.SET, key.encode(), value.encode())
+
+
+async def test_a_write_is_applied_when_the_call_returns(world: World) -> None:
+    await world.hub.write(put("first"))  # raises the level of the cluster
+    told: list[CommandOutcome] = []
+    waiter = world.catalog_role.writes.start(put("a", "1"), told.append)
+    if isinstance(world.channel, InProcessChannel):
+        assert waiter is None
+        assert world.catalog_role.driver.state.applied_index == told[0].index == world.consensus_role.consensus.core.commit_index
+    else:
+        assert told == []
+
+
+async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -> None:
+    """Writes bound to a term are proposed on the stream, between those that need no stream."""
+    await world.hub.write(put("first"))
+    writes, term = world.catalog_role.writes, world.consensus_role.consensus.core.term
+    first = world.catalog_role.driver.state.applied_index + 1
+    indexes = await asyncio.gather(*(writes.write(put("k", str(number)), only_in_term=term * (number % 3 == 0)) for number in range(90)))
+    assert sorted(indexes) == list(range(first, first + 90))
+    (last,) = (number for number, index in enumerate(indexes) if index == max(indexes))
+    found = world.catalog_role.driver.state.store.keys.get(b"k")
+    assert found is not None
+    assert found.value == str(last).encode()
+    again = await writes.write(put("k", "again"), request_id=b"1")
+    assert await writes.write(put("k", "again"), request_id=b"1") == again
+
+
+async def test_a_refusal_comes_at_once_too(world: World) -> None:
+    await world.hub.write(put("a"))
+    with pytest.raises(Conflict):
+        await world.hub.write(KeyOperation(KeyVerb.CAS, b"a", b"", index=0))
+
+
+async def test_views_show_a_write_when_it_is_answered(world: World) -> None:
+    topic = Topic(TopicKind.SERVICE, "web")
+    for number in range(20):
+        await world.hub.write(Registration(Node(f"other{number}", "127.0.0.9"), service=Service("web", "web")))
+        assert len((await world.hub.read([topic], Consistency.STALE)).views[0]) == number + 1
+
+
+async def test_other_tasks_run_while_one_task_writes_without_a_pause(world: World) -> None:
+    turns = 0
+
+    async def count() -> None:
+        nonlocal turns
+        while True:
+            turns += 1
+            await asyncio.sleep(0)
+
+    counter = asyncio.create_task(count())
+    for number in range(500):
+        await world.catalog_role.writes.write(put(f"k{number}"))
+    counter.cancel()
+    assert turns > 5

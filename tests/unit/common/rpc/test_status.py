@@ -1,0 +1,46 @@
+"""Errors keep their data on the way between processes."""
+
+from __future__ import annotations
+
+import grpc
+import pytest
+from grpc import aio
+
+from rostra.common.rpc.status import detail_from_error, error_from_detail, error_from_rpc
+from rostra.errors import BadRequest, Busy, Conflict, NotConnected, NotServed, RostraError, Timeout, Unavailable
+
+
+@pytest.mark.parametrize(
+    "error", [BadRequest("no", field="name"), Busy("full", retry_after_s=2.5), Conflict("taken"), Conflict("locked", retry_after_s=4.2)]
+)
+def test_an_error_is_the_same_after_the_wire(error: RostraError) -> None:
+    received = error_from_detail(detail_from_error(error))
+    assert (type(received), str(received), vars(received)) == (type(error), str(error), vars(error))
+
+
+def test_a_request_that_was_not_served_is_a_missing_leader_to_an_older_agent_and_keeps_its_text() -> None:
+    detail = detail_from_error(NotServed("the disk is full"))
+    assert (detail.kind, str(error_from_detail(detail))) == ("NoLeader", "rpc error getting client: the disk is full")
+
+
+@pytest.mark.parametrize(
+    ("code", "details", "kind", "text"),
+    [
+        ("DEADLINE_EXCEEDED", "Deadline Exceeded", Timeout, "the server did not answer in time (i/o timeout)"),
+        (
+            "UNAVAILABLE",
+            "Socket closed",
+            Unavailable,
+            "the server was lost during the call: connection reset (gRPC says: Socket closed)",
+        ),
+        (
+            "UNAVAILABLE",
+            "failed to connect to all addresses; last error: UNAVAILABLE: ipv4:10.0.0.1:8300: Socket closed",
+            NotConnected,
+            "10.0.0.1:8300 cannot be reached: Socket closed",
+        ),
+    ],
+)
+def test_no_text_of_grpc_stands_alone(code: str, details: str, kind: type, text: str) -> None:
+    error = error_from_rpc(aio.AioRpcError(grpc.StatusCode[code], aio.Metadata(), aio.Metadata(), details=details))
+    assert (type(error), str(error)) == (kind, text)

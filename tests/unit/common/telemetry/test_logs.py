@@ -1,0 +1,139 @@
+"""A log line is a constant event with fields, as text or as JSON."""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from rostra.common.rpc.caller import acting_for
+from rostra.common.telemetry import logs, metrics  # noqa: F401 - metrics are there once they are imported
+from rostra.common.telemetry.report import log_metrics
+
+
+@pytest.fixture(autouse=True)
+def _root() -> Iterator[None]:
+    root = logging.getLogger("rostra")
+    handlers, level, propagate = list(root.handlers), root.level, root.propagate
+    yield
+    for handler in set(root.handlers) - set(handlers):
+        root.removeHandler(handler)
+        handler.close()
+    root.setLevel(level)
+    root.propagate = propagate
+
+
+def test_text_has_time_level_module_event_and_fields(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.raft").warning(
+        "became leader", extra={"term": 4, "reason": "no one else", "leader": "", "known": None, "sole": True}
+    )
+    line = capsys.readouterr().out
+    assert line[10] == "T"
+    assert line[23:] == 'Z [WARN]  raft: became leader: term=4 reason="no one else" leader="" known=none sole=true\n'
+
+
+def test_json_has_the_fields_beside_consuls_keys(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info", as_json=True)
+    logging.getLogger("rostra.raft").info("became leader", extra={"term": 4, "peer": Path("x")})
+    entry = json.loads(capsys.readouterr().out)
+    assert entry.pop("@timestamp").endswith("Z")
+    assert entry == {"@level": "info", "@message": "became leader", "@module": "raft", "term": 4, "peer": "x"}
+
+
+def test_what_others_call_themselves_stays_within_its_line(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.gossip").info("member joined", extra={"member": "a\nb\x1b[2J\u202e", "node": "é\ud800"})
+    assert capsys.readouterr().out[23:] == "Z [INFO]  gossip: member joined: member=a\\nb\\x1b[2J\\u202e node=é\\ud800\n"
+
+
+def test_json_takes_what_utf_8_or_64_bits_cannot_hold(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info", as_json=True)
+    logging.getLogger("rostra.gossip").info("member joined", extra={"member": "\ud800", "count": 2**70, "peer": Path("x")})
+    entry = json.loads(capsys.readouterr().out)
+    assert (entry["member"], entry["count"], entry["peer"]) == ("\ud800", 2**70, "x")
+
+
+def test_a_level_hides_what_is_below_it(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("warn")
+    logging.getLogger("rostra.raft").info("unseen")
+    assert capsys.readouterr().out == ""
+
+
+def test_a_tap_hears_more_than_the_log_and_counts_what_it_loses(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("error")
+    heard: list[None] = []
+    with logs.tapped("debug", as_json=False, notify=lambda: heard.append(None)) as tap:
+        for number in range(logs.TAP_LINES + 3):
+            logging.getLogger("rostra.raft").debug("event %d", number)
+    lines, lost = tap.take()
+    assert (len(lines), lost, len(heard)) == (logs.TAP_LINES, 3, logs.TAP_LINES + 3)
+    assert "event 3" in lines[0]
+    assert capsys.readouterr().out == ""
+
+
+def test_a_log_file_is_set_aside_at_its_size_and_old_ones_go(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info", file=str(tmp_path / "rostra.log"), rotate_bytes=100, rotate_max_files=2)
+    for number in range(20):
+        logging.getLogger("rostra.raft").info("event %d", number)
+    capsys.readouterr()
+    older = sorted(tmp_path.glob("rostra-*.log"))
+    assert len(older) == 2
+    assert "event 19" in (tmp_path / "rostra.log").read_text()
+
+
+@pytest.mark.parametrize("rotate_bytes", [0, 100_000])
+def test_a_log_file_that_somebody_moved_is_begun_anew(tmp_path: Path, rotate_bytes: int, capsys: pytest.CaptureFixture[str]) -> None:
+    """As logrotate does it, with or without a signal afterwards."""
+    file = tmp_path / "rostra.log"
+    logs.configure("info", file=str(file), rotate_bytes=rotate_bytes)
+    log = logging.getLogger("rostra.raft")
+    log.info("before")
+    file.rename(tmp_path / "rostra.log.1")
+    log.info("after")
+    assert "before" in (tmp_path / "rostra.log.1").read_text()
+    assert "after" in file.read_text()
+    assert "before" not in file.read_text()
+    file.unlink()
+    log.info("removed")
+    assert "removed" in file.read_text()
+    assert capsys.readouterr().err == ""
+
+
+def test_the_group_may_read_the_log_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = tmp_path / "rostra.log"
+    before = os.umask(0o077)
+    try:
+        logs.configure("info", file=str(file))
+        assert stat.S_IMODE(file.stat().st_mode) == 0o640
+        file.chmod(0o604)
+        logs.configure("info", file=str(file))
+        assert stat.S_IMODE(file.stat().st_mode) == 0o604, "whoever made the file decides"
+    finally:
+        os.umask(before)
+
+
+def test_the_metrics_are_written_whatever_the_level_is(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("error")
+    log_metrics()
+    lines = capsys.readouterr().out.splitlines()
+    assert any(" agent: metric: metric=rostra_loop_lag_seconds_count value=" in line for line in lines)
+    assert all(" agent: metric: metric=" in line for line in lines)
+
+
+@pytest.mark.parametrize("as_json", [False, True])
+def test_no_line_has_credentials(capsys: pytest.CaptureFixture[str], as_json: bool) -> None:
+    logs.configure("info", as_json=as_json)
+    error = ValueError("s3cret is no metadata for http://user:pw@h/")
+    with logs.tapped("info", as_json=as_json, notify=lambda: None) as tap, acting_for("s3cret"):
+        logging.getLogger("rostra.x").error(
+            "failed", extra={"output": "GET http://h/?key=pw", "reason": OSError("x://pw@h")}, exc_info=error
+        )
+    for text in (capsys.readouterr().out, *tap.take()[0]):
+        assert "ValueError: <hidden> is no metadata for http://<hidden>@h/" in text
+        assert "pw" not in text

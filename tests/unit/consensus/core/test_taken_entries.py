@@ -1,0 +1,52 @@
+"""A state machine in the same process gets few entries by a call, and everything else from its stream, each entry once."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from types import SimpleNamespace
+
+import pytest
+
+from rostra.common.model.consensus import CommittedEntry
+from rostra.consensus.service.attachment import FEW_ENTRIES, Attachment, Restore
+
+from ..helpers import Cluster
+from ..raft.test_driver import Open, commands_until, last_index, leading, open_stores  # noqa: F401
+from ..storage.test_store import snapshot
+
+
+async def test_entries_are_delivered_by_a_call_or_by_the_stream_but_never_twice(open_stores: Open) -> None:  # noqa: F811
+    async with leading(open_stores) as consensus, asyncio.timeout(30):
+        near = consensus.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True, near=True)
+        await commands_until(near, consensus.core.log.last_index)
+        taken: list[bytes] = []
+        is_free = True
+
+        def take(entries: Sequence[CommittedEntry]) -> bool:
+            if is_free:
+                taken.extend(entry.data for entry in entries)
+            return is_free
+
+        consensus.deliver_by(take)
+        await consensus.propose([b"a", b"b"])
+        while taken != [b"a", b"b"]:  # noqa: ASYNC110 (the driver's next turns deliver them)
+            await asyncio.sleep(0)
+        is_free = False
+        end = last_index(await consensus.propose([b"c"]))
+        assert await commands_until(near, end) == [b"c"]
+        is_free = True
+        many = [b"%d" % number for number in range(FEW_ENTRIES + 1)]
+        end = last_index(await consensus.propose(many))
+        assert await commands_until(near, end) == many
+        assert taken == [b"a", b"b"]
+
+
+async def test_a_state_machine_a_few_entries_behind_a_snapshot_from_the_leader_gets_the_snapshot() -> None:
+    log, meta = Cluster(1)["n1"].core.log, snapshot(5)
+    log.restore(5, meta.term, meta.time_ns)
+    view = SimpleNamespace(log=log, snapshot=meta, deliverable_index=5, commit_index=5)
+    near = Attachment(SimpleNamespace(view=view), applied_index=2, restore=False, primary=True, window_bytes=1 << 20)
+    near.take = lambda entries: pytest.fail("the log no longer has these entries")
+    near.wake()
+    assert await anext(near) == Restore(meta)

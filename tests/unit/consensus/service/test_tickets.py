@@ -1,0 +1,105 @@
+"""Tickets: how a server recognises the calls of the others without certificates."""
+
+from __future__ import annotations
+
+import asyncio
+from types import SimpleNamespace
+
+import pytest
+
+from rostra.common.rpc.caller import TOKEN, acting_for
+from rostra.common.rpc.gate import Standing
+from rostra.consensus.core.model import PeerId
+from rostra.consensus.service.tickets import OLD_S, TICKET_KEY, TicketCheck, Tickets
+from rostra.errors import Unavailable
+from rostra.v1 import consensus_pb2, raft_pb2
+
+
+class Cluster:
+    """The servers ``a`` and ``b``, as ``own`` sees them. A server whose tickets are None is of an older version."""
+
+    def __init__(self) -> None:
+        self.tickets: dict[str, Tickets | None] = {"a": Tickets(), "b": Tickets()}
+        self.down: set[str] = set()
+        self.silent: set[str] = set()
+        self.answers_as: dict[str, str] = {}
+        self.resumed = asyncio.Event()
+        self.asked: list[tuple[str, str]] = []
+        self.now = 0.0
+        self.check = TicketCheck(lambda: [PeerId(name, "") for name in self.tickets], self._ask, lambda: self.now)
+
+    async def _ask(self, peer: PeerId) -> consensus_pb2.ConsensusServiceGetStatusResponse:
+        self.asked.append((peer.node_id, TOKEN.get()))
+        if peer.node_id in self.silent:
+            await self.resumed.wait()
+        if peer.node_id in self.down:
+            raise Unavailable("down")
+        tickets = self.tickets[peer.node_id]
+        own = raft_pb2.PeerId(node_id=self.answers_as.get(peer.node_id, peer.node_id))
+        return consensus_pb2.ConsensusServiceGetStatusResponse(id=own, ticket_digest=tickets.digest_for("own") if tickets else b"")
+
+    def of(self, server: str) -> Tickets:
+        tickets = self.tickets[server]
+        assert tickets is not None
+        return tickets
+
+    async def call(self, ticket: str | None = None) -> Standing:
+        metadata = () if ticket is None else ((TICKET_KEY, ticket),)
+        return await self.check.standing(SimpleNamespace(invocation_metadata=lambda: metadata))
+
+
+async def test_a_server_is_recognised_and_asked_only_once() -> None:
+    cluster = Cluster()
+    assert [await cluster.call(cluster.of("a").to("own")) for _ in range(3)] == [Standing.YES] * 3
+    assert cluster.asked.count(("a", "")) == 1
+
+
+async def test_nothing_that_a_stranger_can_learn_is_a_ticket() -> None:
+    cluster = Cluster()
+    a = cluster.of("a")
+    for ticket in (None, "", a.digest_for("own").hex(), a.to("b"), a.to(""), Tickets().to("own")):
+        assert await cluster.call(ticket) is Standing.NO
+
+
+async def test_a_restart_ends_the_former_ticket_and_so_does_a_removal() -> None:
+    cluster = Cluster()
+    former = cluster.of("a").to("own")
+    assert await cluster.call(former) is Standing.YES
+    cluster.tickets["a"] = Tickets()
+    present = cluster.of("a").to("own")
+    assert (await cluster.call(present), await cluster.call(former)) == (Standing.YES, Standing.NO)
+    del cluster.tickets["a"]
+    assert await cluster.call(present) is Standing.NO
+
+
+async def test_no_ticket_is_needed_only_while_an_older_server_answers(caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster()
+    for tickets, down, expected in (
+        (None, set(), Standing.FOR_NOW),
+        (None, {"b"}, Standing.NO),
+        (Tickets(), set(), Standing.NO),
+        (None, set(), Standing.FOR_NOW),  # the way back
+    ):
+        cluster.tickets["b"], cluster.down = tickets, down
+        cluster.now += OLD_S
+        assert await cluster.call() is expected
+    assert [vars(each)["peer"] for each in caplog.records] == ["b"]
+
+
+async def test_another_node_at_the_address_of_a_server_does_not_count() -> None:
+    cluster = Cluster()
+    cluster.tickets["b"] = None
+    cluster.answers_as = {"a": "other", "b": "other"}
+    assert (await cluster.call(), await cluster.call(cluster.of("a").to("own"))) == (Standing.NO, Standing.NO)
+
+
+async def test_a_silent_server_delays_no_other_and_strangers_share_one_question_without_their_tokens() -> None:
+    cluster = Cluster()
+    cluster.silent = {"b"}
+    with acting_for("of a stranger"):
+        strangers = asyncio.gather(*(cluster.call("guess") for _ in range(50)))
+    assert await cluster.call(cluster.of("a").to("own")) is Standing.YES
+    assert not strangers.done()
+    cluster.resumed.set()
+    assert set(await strangers) == {Standing.NO}
+    assert sorted(cluster.asked) == [("a", ""), ("b", "")]

@@ -1,0 +1,136 @@
+"""The journal before the log: what a crash, a damaged disk or an older version makes of it. ``test_store`` has what all stores promise."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from rostra.consensus.core.model import HardState, Write
+from rostra.consensus.storage.check import _check_length
+from rostra.consensus.storage.disk_store import JOURNAL_FILE, DiskStore
+from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
+from rostra.consensus.storage.storage import StorageDamaged, StorageFailed, StorageFull
+from rostra.errors import Unsupported
+
+from .test_store import entries, entry, snapshot
+
+WRITES = 6
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Iterator[Path]:
+    """Of a process that was killed after ``WRITES`` writes of one entry, all but the first in the journal."""
+    store = DiskStore(tmp_path / "raft")
+    for number in range(1, WRITES + 1):
+        store.perform([Write(number, HardState(number), entries=entries(number, number + 1))])
+    shutil.copytree(tmp_path / "raft", tmp_path / "killed")
+    yield tmp_path / "killed"
+    store.close()
+
+
+def records(journal: bytes) -> list[int]:
+    """Where each one begins: with the generation, as the first."""
+    return [place for place in range(len(journal)) if journal.startswith(journal[:8], place)][: WRITES - 1]
+
+
+def test_a_start_finds_what_was_only_in_the_journal(folder: Path) -> None:
+    store = DiskStore(folder)
+    found = store.recover()
+    assert (found.hard_state.term, found.last_index) == (WRITES, WRITES)
+    assert store.entries(1, WRITES + 1) == entries(1, WRITES + 1)
+
+
+def test_a_server_starts_on_a_full_disk_and_then_refuses(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LmdbStore, "free_bytes", lambda _: 1000)
+    store = DiskStore(folder)
+    assert store.recover().last_index == WRITES
+    with pytest.raises(StorageFull):
+        store.perform([Write(1, entries=entries(7, 8))])
+
+
+def test_a_record_that_is_half_there_was_never_acknowledged(folder: Path) -> None:
+    journal = bytearray((folder / JOURNAL_FILE).read_bytes())
+    last = records(journal)[-1]
+    journal[last + 20 :] = bytes(len(journal) - last - 20)
+    (folder / JOURNAL_FILE).write_bytes(journal)
+    assert DiskStore(folder).recover().last_index == WRITES - 1
+
+
+def test_a_damaged_record_with_others_after_it_is_found(folder: Path) -> None:
+    journal = bytearray((folder / JOURNAL_FILE).read_bytes())
+    journal[records(journal)[2] + 20] ^= 1
+    (folder / JOURNAL_FILE).write_bytes(journal)
+    with pytest.raises(StorageDamaged, match="journal: the record at byte"):
+        DiskStore(folder)
+
+
+def test_a_journal_that_is_missing_or_cut_short_is_damage(folder: Path) -> None:
+    os.truncate(folder / JOURNAL_FILE, 3000)
+    with pytest.raises(StorageDamaged, match="cut short: 3000 bytes of"):
+        DiskStore(folder)
+    (folder / JOURNAL_FILE).unlink()
+    with pytest.raises(StorageDamaged, match="journal is missing"):
+        DiskStore(folder)
+
+
+def test_an_older_version_opens_the_folder_after_a_clean_stop_and_refuses_it_after_a_crash(folder: Path) -> None:
+    with pytest.raises(Unsupported, match="format 2; this version of rostra reads format 1"):
+        LmdbStore(folder)
+    DiskStore(folder).close()
+    assert LmdbStore(folder).recover().last_index == WRITES
+
+
+def test_another_size_of_the_journal_loses_nothing(folder: Path) -> None:
+    store = DiskStore(folder, journal_bytes=5000)
+    store.perform([Write(1, entries=entries(WRITES + 1, WRITES + 2))])
+    store.perform([Write(2, entries=entries(WRITES + 2, WRITES + 3))])
+    shutil.copytree(folder, folder.with_name("again"))
+    assert DiskStore(folder.with_name("again")).entries(1, WRITES + 3) == entries(1, WRITES + 3)
+
+
+def test_a_full_disk_refuses_before_the_journal_has_it(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = DiskStore(folder)
+    store.perform([Write(1, entries=entries(7, 8))])
+    with monkeypatch.context() as full:
+        full.setattr(store._tree, "free_bytes", lambda: 1000)
+        for data in (b"x", bytes(2 << 20)):
+            with pytest.raises(StorageFull):
+                store.perform([Write(2, entries=[entry(8, data=data)])])
+    store.perform([Write(2, entries=entries(8, 9))])
+    assert store.entries(1, 9) == entries(1, 9)
+
+
+def test_a_failed_write_of_the_journal_is_never_followed_by_another(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store = DiskStore(folder)
+    store.perform([Write(1)])
+
+    def failing(*_: object) -> int:
+        raise OSError(5, "Input/output error")
+
+    monkeypatch.setattr(os, "pwrite", failing)
+    with pytest.raises(StorageFailed, match="Input/output error"):
+        store.perform([Write(2)])
+    monkeypatch.undo()
+    with pytest.raises(AssertionError, match="not written again"):
+        store.perform([Write(2)])
+    store.close()
+
+
+def test_a_log_from_which_much_was_removed_does_not_look_as_if_it_was_cut_short(tmp_path: Path) -> None:
+    """LMDB does not write all pages that it counts."""
+    store, rng, last = DiskStore(tmp_path / "raft"), Random(1), 0
+    for number in range(1, 400):
+        batch = [entry(last + place, data=bytes(rng.choice([50, 300, 900]))) for place in range(1, rng.randint(2, 7))]
+        last += len(batch)
+        if number % 25:
+            store.perform([Write(number, entries=batch)])
+        else:
+            store.perform([Write(number, entries=batch, snapshot=snapshot(last), compact_to=max(0, last - 50))])
+            _check_length(Path(shutil.copy(tmp_path / "raft" / LOG_FILE, tmp_path)))
+    store.close()
+    _check_length(tmp_path / "raft" / LOG_FILE)

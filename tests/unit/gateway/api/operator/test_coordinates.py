@@ -1,0 +1,92 @@
+"""Coordinates: told for nodes without an agent, and watched."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import Any
+
+import pytest
+
+from rostra.common.model.coordinates import Coordinate
+from rostra.gateway.api.operator import coordinates
+from rostra.gateway.api.operator.node_coordinates import Changes
+
+from ...conftest import World
+from ...reads.test_blocking import block
+
+
+def at(place: float) -> Coordinate:
+    return Coordinate((place, *[0.0] * 7), 0.5, 0.0, 0.0001)
+
+
+def body(place: float, **more: Any) -> str:
+    return json.dumps(
+        {"Node": "ext", "Segment": "", "Coord": {"Vec": [place, *[0] * 7], "Error": 0.5, "Adjustment": 0, "Height": 0.0001}, **more}
+    )
+
+
+async def test_a_coordinate_that_is_told_is_listed_and_used_by_near(world: World) -> None:
+    world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.05)}
+    for node in ("ext", "n1", "n2"):
+        world.hub.register(node)
+    assert (await world.get("/v1/catalog/nodes?near=n1")).status == 200
+    assert (await world.put("/v1/coordinate/update", body(0.01))).status == 200
+    shown = (await world.get("/v1/coordinate/node/EXT")).json[0]
+    assert shown == {"Node": "ext", "Segment": "", "Coord": json.loads(body(0.01))["Coord"]}
+    assert [each["Node"] for each in (await world.get("/v1/coordinate/nodes")).json] == ["ext", "n1", "n2"]
+    near = (await world.get("/v1/catalog/nodes?near=n1")).json
+    assert [each["Node"] for each in near] == ["n1", "ext", "n2"]
+
+
+async def test_a_node_that_is_not_registered_is_passed_over(world: World) -> None:
+    assert (await world.put("/v1/coordinate/update", body(0.01, Node="ghost"))).status == 200
+    assert (await world.get("/v1/coordinate/node/ghost")).status == 404
+
+
+@pytest.mark.parametrize(
+    ("sent", "status", "text"),
+    [
+        (body(0.01, Coord={"Vec": [1, 2]}), 400, "incompatible coordinate: Vec has 2 numbers, not 8"),
+        (body(0.01, Coord=None), 400, "Missing Coord"),
+        (body(0.01, Node=""), 400, "Must provide node"),
+        (body(0.01, Segment="x"), 400, "Network segments are not supported"),
+        (body(0.01, Foo=1), 400, 'unknown field "Foo"'),
+        (body(0.01, Datacenter="dc9"), 500, "No path to datacenter"),
+        ("", 400, "EOF"),
+    ],
+)
+async def test_what_is_no_coordinate_is_refused_and_changes_nothing(world: World, sent: str, status: int, text: str) -> None:
+    answer = await world.put("/v1/coordinate/update", sent)
+    assert (answer.status, text in answer.text) == (status, True), answer.text
+    assert not world.coordinates.told
+
+
+@pytest.mark.parametrize("path", ["/v1/coordinate/nodes", "/v1/coordinate/node/n1"])
+async def test_a_watcher_waits_until_something_moves(world: World, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(coordinates, "LOOK_S", 0.01)
+    world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.0)}
+    first = await world.get(path)
+    same = await world.get(f"{path}?index={first.index}&wait=50ms")
+    assert (same.index, same.body) == (first.index, first.body)
+    waiting = [await block(world, f"{path}?index={first.index}") for _ in range(5)]
+    if path.endswith("n1"):
+        world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.7)}
+        await asyncio.sleep(0.05)
+        assert world.blocked == 5
+    world.gossip.coordinates = {"n1": at(0.9), "n2": at(0.0)}
+    for each in waiting:
+        answer = await each.receive()
+        assert answer.index > first.index
+        assert "0.9" in answer.text
+    assert world.blocked == 0
+
+
+def test_an_index_grows_with_every_change_and_is_the_time() -> None:
+    changes = Changes()
+    changes.take({"a": at(1), "b": at(1)}, 0.0, 1000.5)
+    assert changes.of(None)[0] == changes.of("a")[0] == 1000
+    changes.take({"a": at(2), "b": at(1)}, 1.0, 1000.6)
+    assert (changes.of(None)[0], changes.of("A")[0], changes.of("b")[0]) == (1001, 1001, 1000)
+    changes.take({"b": at(1)}, 2.0, 900.0)  # the clock was set back
+    assert (changes.of(None)[0], changes.of("a"), changes.of("b")[0]) == (1002, (1002, []), 1000)

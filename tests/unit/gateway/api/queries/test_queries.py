@@ -1,0 +1,177 @@
+"""``/v1/query``: from requests to calls of the client, and from its answers to Consul's."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.queries import QueryFailover
+from rostra.common.role_clients.queries import Asker
+from rostra.errors import Unsupported
+
+from ...conftest import Response, World
+
+ID = "11111111-1111-1111-1111-111111111111"
+WHOLE = {
+    "Name": "geo-",
+    "Session": ID,
+    "Token": "secret",
+    "Template": {"Type": "name_prefix_match", "Regexp": "^geo-(.*)$", "RemoveEmptyTags": True},
+    "Service": {
+        "Service": "${match(1)}",
+        "Failover": {"NearestN": 2, "Datacenters": ["dc3"]},
+        "OnlyPassing": True,
+        "IgnoreCheckIDs": ["c"],
+        "Near": "_agent",
+        "Tags": ["a", "!b"],
+        "NodeMeta": {"k": "v"},
+        "ServiceMeta": {"l": "w"},
+        "Connect": False,
+    },
+    "DNS": {"TTL": "5s"},
+}
+
+
+async def create(world: World, **fields: Any) -> str:
+    answer = await world.ask("POST", "/v1/query", json.dumps({"Name": "q", "Service": {"Service": "web"}} | fields))
+    assert answer.status == 200, answer.text
+    assert isinstance(answer.json, dict)
+    return str(answer.json["ID"])
+
+
+def keys(answer: Response) -> list[str]:
+    assert isinstance(answer.json, dict)
+    return list(answer.json)
+
+
+async def test_a_query_is_shown_as_it_was_written(world: World) -> None:
+    query_id = await create(world, **WHOLE)
+    shown = await world.get(f"/v1/query/{query_id}")
+    assert shown.json == [{"ID": query_id, **WHOLE, "CreateIndex": 7, "ModifyIndex": 7}]
+    assert (shown.index, shown.headers["x-consul-effective-consistency"]) == (7, "leader")
+    assert (await world.get("/v1/query?stale")).headers["x-consul-effective-consistency"] == "stale"
+
+
+async def test_what_a_read_returned_can_be_written_back(world: World) -> None:
+    query_id = await create(world)
+    shown = (await world.get(f"/v1/query/{query_id}")).json
+    assert isinstance(shown, list)
+    answer = await world.ask("PUT", f"/v1/query/{query_id}", json.dumps(shown[0] | {"Name": "new"}))
+    assert (answer.status, answer.body) == (200, b"")
+    assert world.queries.stored[query_id].name == "new"
+
+
+async def test_field_names_match_in_any_case(world: World) -> None:
+    body = '{"name":"low","service":{"service":"web","failover":{"nearestn":1,"datacenters":null}},"dns":{"ttl":"5s"},"template":null}'
+    assert (await world.ask("POST", "/v1/query", body)).status == 200
+    (stored,) = world.queries.stored.values()
+    assert (stored.service.failover, stored.dns_ttl) == (QueryFailover(1), "5s")
+
+
+@pytest.mark.parametrize(
+    ("body", "text"),
+    [
+        ("", "EOF"),
+        ('{"Bogus":1}', 'json: unknown field "Bogus"'),
+        ('{"Service":{"Bogus":1}}', 'json: unknown field "Bogus"'),
+        ('{"Service":{"Tags":"x"}}', "Service.Tags"),
+        ('{"Service":{"Failover":{"NearestN":9223372036854775808}}}', "Service.Failover.NearestN"),
+        ('{"Service":{"Peer":"other"}}', '"Peer" is not served'),
+        ('{"Service":{"Failover":{"Targets":[{"Datacenter":"dc2"}]}}}', '"Datacenters"'),
+    ],
+)
+async def test_a_bad_body_changes_nothing(world: World, body: str, text: str) -> None:
+    answer = await world.ask("POST", "/v1/query", body)
+    assert answer.status == 400
+    assert answer.text.startswith("Request decode failed: ")
+    assert text in answer.text
+    assert not world.queries.stored
+
+
+async def test_refusals_have_consuls_status(world: World) -> None:
+    answers = [
+        await world.ask("POST", "/v1/query", "{}"),
+        await world.ask("PUT", f"/v1/query/{ID}", "{}"),
+        await world.ask("DELETE", f"/v1/query/{ID}"),
+        await world.get("/v1/query/web"),
+        await world.get("/v1/query/"),
+        await world.get(f"/v1/query/{ID}"),
+        await world.get("/v1/query/none/execute"),
+        await world.get("/v1/query/none/explain"),
+        await world.get("/v1/query/none/execute?dc=dc9"),
+        await world.ask("DELETE", f"/v1/query/{ID}?dc=dc9"),
+    ]
+    assert [answer.status for answer in answers] == [500, 500, 500, 500, 500, 404, 404, 404, 500, 500]
+    assert [answers[5].text, answers[8].text, answers[9].text] == ["Query not found", "No path to datacenter", "No path to datacenter"]
+
+
+async def test_methods_depend_on_what_follows_the_name(world: World) -> None:
+    assert (await world.ask("PUT", "/v1/query/q/execute", "{}")).headers["allow"] == "OPTIONS,GET"
+    assert (await world.ask("POST", "/v1/query/q")).headers["allow"] == "OPTIONS,GET,PUT,DELETE"
+    assert (await world.ask("PUT", "/v1/query")).headers["allow"] == "OPTIONS,GET,POST"
+
+
+async def test_an_execution_lists_instances_as_health_does(world: World) -> None:
+    world.hub.register("n1", "web", port=80)
+    await create(world, DNS={"TTL": "5s"})
+    answer = await world.get("/v1/query/q/execute")
+    assert keys(answer) == [
+        *("Service", "Nodes", "DNS", "Datacenter", "Failovers", "Index", "LastContact", "KnownLeader", "ConsistencyLevel")
+    ]
+    assert isinstance(answer.json, dict)
+    (found,), (health,) = answer.json["Nodes"], (await world.get("/v1/health/service/web")).json
+    assert found | {"Checks": found["Checks"] or []} == health
+    assert (answer.json["DNS"], answer.json["Datacenter"], answer.json["Failovers"], answer.index) == ({"TTL": "5s"}, "dc1", 0, 1)
+    assert (await world.get("/v1/query/q/execute?connect=true")).json == answer.json | {"Nodes": []}
+
+
+async def test_instances_of_another_datacenter_show_it(world: World) -> None:
+    world.hub.register("n1", "web", port=80)
+    world.queries.failovers = 1
+    await create(world)
+    answer = (await world.get("/v1/query/q/execute")).json
+    assert isinstance(answer, dict)
+    assert (answer["Nodes"][0]["Node"]["Datacenter"], answer["Datacenter"], answer["Failovers"]) == ("dc2", "dc2", 1)
+
+
+async def test_parameters_of_an_execution_reach_the_catalog(world: World) -> None:
+    await create(world)
+    for query in ("", "?limit=3&near=n2&stale", "?limit=-1", "?limit=99999999999999999999", "?cached"):
+        assert (await world.get(f"/v1/query/q/execute{query}")).status == 200
+    assert [each["limit"] for each in world.queries.asked] == [0, 3, 0, 2**63 - 1, 0]
+    assert [each["near"] for each in world.queries.asked][:2] == ["", "n2"]
+    levels = [each["options"].consistency for each in world.queries.asked]
+    assert levels == [Consistency.DEFAULT, Consistency.STALE, Consistency.DEFAULT, Consistency.DEFAULT, Consistency.STALE]
+    assert (await world.get("/v1/query/q/execute?limit=x")).text == 'Bad limit: strconv.Atoi: parsing "x": invalid syntax'
+    assert (await world.get("/v1/query/q/execute?cached")).headers["x-cache"] == "HIT"
+
+
+async def test_a_proxy_names_its_client(world: World) -> None:
+    await create(world)
+    await world.get("/v1/query/q/execute")
+    await world.get("/v1/query/q/execute", {"X-Forwarded-For": "10.1.1.1, 10.2.2.2"})
+    assert [each["asker"] for each in world.queries.asked] == [Asker("n1", "127.0.0.1"), Asker("n1", "10.1.1.1")]
+
+
+async def test_an_explanation_shows_the_query(world: World) -> None:
+    query_id = await create(world)
+    answer = await world.get("/v1/query/q/explain")
+    assert isinstance(answer.json, dict)
+    assert answer.json["Query"]["ID"] == query_id
+    assert keys(answer) == ["Query", "Index", "LastContact", "KnownLeader", "ConsistencyLevel"]
+
+
+async def test_a_read_needs_a_leader_unless_it_is_stale(world: World) -> None:
+    await create(world)
+    world.hub.leader = False
+    refused = await world.get("/v1/query/q/execute")
+    assert (refused.status, refused.text, refused.index) == (500, "No cluster leader", 1)
+    assert (await world.get("/v1/query/q/execute?stale")).headers["x-consul-knownleader"] == "false"
+
+
+async def test_older_servers_have_no_queries(world: World) -> None:
+    world.queries.failure = Unsupported("the servers do not know this call yet")
+    assert (await world.get("/v1/query")).status == 501

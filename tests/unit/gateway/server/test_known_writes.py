@@ -1,0 +1,70 @@
+"""A write is recognized without the parser only if the parser would read the same."""
+
+from __future__ import annotations
+
+import pytest
+
+from rostra.gateway.server.known_writes import MAX_HEADS, KnownWrite, KnownWrites
+
+HEADERS = b"Host: test\r\nContent-Length: 5"
+BY_NAME = {"host": "test", "content-length": "5"}
+
+
+def write(line: bytes = b"PUT /v1/kv/a HTTP/1.1", headers: bytes = HEADERS, body: bytes = b"value") -> bytes:
+    return line + b"\r\n" + headers + b"\r\n\r\n" + body
+
+
+@pytest.fixture
+def known() -> KnownWrites:
+    writes = KnownWrites(100)
+    writes.remember(write(), BY_NAME)
+    return writes
+
+
+def test_another_write_with_the_same_headers_is_recognized(known: KnownWrites) -> None:
+    assert known.find(write(b"DELETE /v1/kv/b/c?cas=7&x=%20 HTTP/1.1", body=b"\r\n\r\n!")) == KnownWrite(
+        b"DELETE", b"/v1/kv/b/c?cas=7&x=%20", BY_NAME, b"\r\n\r\n!"
+    )
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        write(body=b"valu"),
+        write(body=b"value\r\n"),
+        write() + write(),
+        write(headers=b"Host: test\r\nContent-Length: 05"),
+        write(headers=HEADERS + b"\r\nOrigin: x"),
+        write(b"PUT /v1/kv/a HTTP/1.0"),
+        write(b"POST /v1/kv/a HTTP/1.1"),
+        write(b"PUT /v1/kv/%61 HTTP/1.1"),
+        write(b"PUT /v1/kv/a b HTTP/1.1"),
+        write(b"PUT  /v1/kv/a HTTP/1.1"),
+        write(b"PUT /v1/kv/a#b HTTP/1.1"),
+        write(b"PUT http://test/v1/kv/a HTTP/1.1"),
+        write(b"PUT /v1/kv/a HTTP/1.1\nX: y"),
+        b"PUT ",
+        b"PUT /v1/kv/a HTTP/1.1\r\nHost: te",
+    ],
+)
+def test_what_is_not_plain_is_parsed(known: KnownWrites, data: bytes) -> None:
+    assert known.find(data) is None
+
+
+def test_what_the_parser_must_see_each_time_is_not_remembered() -> None:
+    known = KnownWrites(4)
+    for headers, by_name, body in (
+        (HEADERS, BY_NAME, b"value"),  # larger than the limit
+        (b"Content-Length: 1", {"content-length": "1"}, b"a\r\n"),  # the parser ignores an empty line behind the body
+        (b"Expect: 100-continue\r\nContent-Length: 1", {"expect": "100-continue", "content-length": "1"}, b"a"),
+        (b"Transfer-Encoding: chunked", {"transfer-encoding": "chunked"}, b""),
+    ):
+        known.remember(write(headers=headers, body=body), by_name)
+        assert known.find(write(headers=headers, body=body)) is None, headers
+
+
+def test_the_memo_is_bounded() -> None:
+    known = KnownWrites(100)
+    for number in range(MAX_HEADS + 10):
+        known.remember(write(headers=b"X: %d" % number, body=b""), {"x": str(number)})
+    assert len(known._headers) == 10
