@@ -27,9 +27,6 @@ class SmallKeys:
         self.datacenters = {""}
         """Those that have these keys."""
 
-    def index_now(self, consistency: Consistency) -> int:
-        return self.hub.state.applied_index if self.near and self.hub.leader and consistency is not Consistency.STALE else 0
-
     def get_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
         return self._get(keys) if self.near and (self.hub.leader or consistency is Consistency.STALE) else None
 
@@ -40,7 +37,7 @@ class SmallKeys:
     def _get(self, keys: Sequence[bytes]) -> FoundKeys:
         self.asked.append(tuple(keys))
         found = [FoundKey(each.record, each.index) for each in get_keys(self.hub.state, keys[: self.most])]
-        return FoundKeys(found, self.hub.contact, self.hub.state.applied_index)
+        return FoundKeys(found, self.hub.contact)
 
     async def list(
         self,

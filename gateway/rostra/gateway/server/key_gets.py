@@ -63,14 +63,14 @@ class KeyCycle(ReadyCycle):
             get.batch = self._protocol.door.key_batch(get.consistency, self._rights)
         get.batch.join(self)
 
-    def answer(self, found: FoundKey, contact: Contact, as_of: int, responses: dict[KeyGet, bytes]) -> None:
+    def answer(self, found: FoundKey, contact: Contact, responses: dict[KeyGet, bytes]) -> None:
         """Answers with the key. ``responses`` are those of the same batch, which equal requests share."""
         get, door = self.get, self._protocol.door
         if not self._rights.is_current:
             self.answer_by(self._ask_again())
             return
         date = door.date.now()
-        if self.connection is KEEPS and (response := responses.get(get) or get.kept_response(found, contact, date, as_of)):
+        if self.connection is KEEPS and (response := responses.get(get) or get.kept_response(found, contact, date)):
             self.write(response)
             return
         answer = get.answer(found, contact)
@@ -83,19 +83,8 @@ class KeyCycle(ReadyCycle):
             self.send_answer(answer)
             return
         response = responses[get] = encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), date)
-        get.keep_response(found, contact, date, as_of, response)
+        get.keep_response(found, contact, date, response)
         self.write(response)
-
-    def answer_as_of(self, index: int, date: bytes) -> bool:
-        """Sends the last response again if it is of this state. Returns whether it was."""
-        response = self.get.response_as_of(index, date) if self.connection is KEEPS and self._rights.is_current else b""
-        if not response:
-            return False
-        try:
-            self.write(response)
-        except Exception as error:  # a defect affects only the request that met it, not the others in the batch
-            self.fail(error)
-        return True
 
     async def _ask_again(self) -> Answer:
         """The answer with the present rights of the token."""
@@ -143,7 +132,6 @@ class KeyBatch:
     def _close(self) -> None:
         waiting: Waiting = {}
         try:
-            self._send_again()
             if not (waiting := self._take()):
                 return
             keys = first_keys(waiting)
@@ -158,14 +146,6 @@ class KeyBatch:
         if waiting:
             self._is_asking = True
             self._spawn(self._ask(waiting))
-
-    def _send_again(self) -> None:
-        """Answers the requests whose last response is of the present state."""
-        with acting_for(self._filling[-1].secret):
-            index = self._keys.index_now(self._consistency)
-        if index:
-            date = self._date.now()
-            self._filling = [cycle for cycle in self._filling if not cycle.answer_as_of(index, date)]
 
     async def _ask(self, waiting: Waiting) -> None:
         """Asks until all are answered, and then for those that came meanwhile."""
@@ -217,7 +197,7 @@ def _answer(waiting: Waiting, keys: Sequence[bytes], found: FoundKeys) -> None:
             if cycle.disconnected:
                 continue
             try:
-                cycle.answer(result, found.contact, found.as_of, responses)
+                cycle.answer(result, found.contact, responses)
             except Exception as error:  # a defect affects only the request that met it, not the others in the batch
                 cycle.fail(error)
 

@@ -1,15 +1,12 @@
 """Endpoints whose work is one command, such as ``PUT /v1/kv/{key}``.
 
 Such a request needs no task, which would cost more than the write itself. The commands of one turn of the event loop go to the views
-together (``CommandBatch``). An agent that keeps its log in memory and has no other server commits them within that call; any other tells
-each outcome later.
+together (``CommandBatch``), which tell each outcome later.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-import math
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
 
@@ -21,12 +18,8 @@ from rostra.gateway.api.base.remote_datacenters import Datacenters, other_datace
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
 
-log = logging.getLogger("rostra.gateway.http")
-
 TRY_AGAIN_S: Final = 1.0
 """If the leader is lost so soon after a write has begun, it begins once more. Later, the hold time would pass twice."""
-PAUSE_S: Final = 1.0
-"""How long no commit within the call is tried after one was not possible."""
 
 CommandT = TypeVar("CommandT", bound=Command)
 
@@ -93,7 +86,6 @@ class CommandBatch:
         self._spawn = spawn
         self._waiting: list[tuple[Waiting, Command]] = []
         self._told: list[Told] = []
-        self._at_once_from = -math.inf
 
     def join(self, request: Waiting, command: Command) -> None:
         """Adds a request."""
@@ -104,24 +96,8 @@ class CommandBatch:
     def write(self) -> None:
         """Writes what was collected."""
         waiting, self._waiting = self._waiting, []
-        now = asyncio.get_running_loop().time()
-        if waiting and now >= self._at_once_from:
-            outcomes = self._write_at_once([command for _, command in waiting])
-            if outcomes:
-                for request, command in waiting[len(outcomes) :]:
-                    self.join(request, command)
-                self._answer([(*each, outcome) for each, outcome in zip(waiting, outcomes, strict=False)])
-                return
-            self._at_once_from = now + PAUSE_S
         for request, command in waiting:
             self._write_soon(request, command)
-
-    def _write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        try:
-            return self._writer.write_at_once(commands)
-        except Exception:  # nobody else would answer these requests
-            log.exception("writes failed")
-            return [RostraError("internal error")] * len(commands)
 
     def _write_soon(self, request: Waiting, command: Command) -> None:
         loop = asyncio.get_running_loop()

@@ -139,10 +139,6 @@ class EventSender(Protocol):
 class KeyApi(Protocol):
     """Keys and transactions of this datacenter or another one. A read that no server answers is sent again, until the hold time is over."""
 
-    def index_now(self, consistency: Consistency) -> int:
-        """The log index of the state that ``get_at_once`` reads; 0 if it would have to wait, or if the token is not known."""
-        ...
-
     def get_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
         """``get`` without waiting. None if the catalog is in another process, or needs another server."""
         ...

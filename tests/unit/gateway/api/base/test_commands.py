@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import pytest
 
@@ -34,25 +34,17 @@ class Request:
 
 
 class Writer:
-    """A catalog that commits ``at_once`` commands in a call, or tells outcomes when the test does."""
+    """A catalog that tells outcomes when the test does."""
 
-    def __init__(self, at_once: int = 0, refusal: Exception | None = None, *, is_near: bool = True) -> None:
-        self.at_once = at_once
+    def __init__(self, refusal: Exception | None = None, *, is_near: bool = True) -> None:
         self.refusal = refusal
         self.is_near = is_near
-        self.calls: list[int] = []
         self.tell: dict[bytes, Callable[[Outcome], None]] = {}
         self.shown = asyncio.Event()
         self.shown.set()
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
         raise AssertionError("the request does that in its task")
-
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        self.calls.append(len(commands))
-        if isinstance(self.refusal, ValueError):
-            raise self.refusal
-        return [Conflict("taken") if command == put("taken") else 7 for command in commands[: self.at_once]]
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         if self.refusal is not None:
@@ -84,23 +76,7 @@ async def turns(count: int = 5) -> None:
         await asyncio.sleep(0)
 
 
-async def test_the_commands_of_a_turn_are_written_by_one_call() -> None:
-    writer = Writer(at_once=10)
-    requests = joined(writer, "a", "taken", "b")
-    await turns()
-    assert writer.calls == [3]
-    assert [str(*request.told) for request in requests] == ["7", "taken", "7"]
-
-
-async def test_what_would_take_long_waits_for_further_turns() -> None:
-    writer = Writer(at_once=2)
-    requests = joined(writer, "a", "b", "c", "d", "e")
-    await turns()
-    assert writer.calls == [5, 3, 1]
-    assert all(request.told == [7] for request in requests)
-
-
-async def test_a_catalog_that_has_to_wait_tells_each_outcome_and_is_not_asked_at_once_again_soon() -> None:
+async def test_a_catalog_that_has_to_wait_tells_each_outcome() -> None:
     writer = Writer()
     batch = CommandBatch(writer, asyncio.ensure_future)
     for name in ("a", "b"):
@@ -111,18 +87,15 @@ async def test_a_catalog_that_has_to_wait_tells_each_outcome_and_is_not_asked_at
         writer.tell[name.encode()](9)
         await turns()
         assert request.told == [9]
-    assert writer.calls == [1]
 
 
-@pytest.mark.parametrize("at_once", [0, 1])
-async def test_no_request_is_answered_before_the_views_show_its_write(at_once: int) -> None:
-    writer = Writer(at_once)
+async def test_no_request_is_answered_before_the_views_show_its_write() -> None:
+    writer = Writer()
     writer.shown.clear()
     (request,) = joined(writer, "a")
     await turns()
-    if not at_once:
-        writer.tell[b"a"](7)
-        await turns()
+    writer.tell[b"a"](7)
+    await turns()
     assert request.told == []
     writer.shown.set()
     await turns()
@@ -151,9 +124,3 @@ async def test_a_command_that_is_refused_at_once_has_its_error() -> None:
     (request,) = joined(Writer(refusal=refusal), "a")
     await turns()
     assert request.told == [refusal]
-
-
-async def test_after_a_defect_each_request_has_an_answer() -> None:
-    requests = joined(Writer(refusal=ValueError("a defect")), "a", "b")
-    await turns()
-    assert [str(*request.told) for request in requests] == ["internal error"] * 2
