@@ -19,7 +19,6 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.tokens import AgentTokens
     from rostra.agent.upstream.any_catalog import AnyCatalog
     from rostra.agent.upstream.datacenters import DatacenterViews
-    from rostra.agent.upstream.keys import NearKeyReader
     from rostra.agent.wiring import Wiring
     from rostra.common.config import Settings
     from rostra.common.model.consensus import NearLog
@@ -45,8 +44,6 @@ class Assembly(Struct):
     near_log: NearLog | None = None
     """The log in this process."""
     catalog_writer: CatalogWriter | None = None
-    near_keys: NearKeyReader | None = None
-    """The catalog in this process."""
     is_catalog_closed: Callable[[], bool] = lambda: False
     """Whether the catalog in this process refuses everything, because it lacks the ``acl`` block."""
     hub: Hub | None = None

@@ -261,7 +261,7 @@ def _build_gateway(assembly: Assembly) -> None:
         dns=dns,
         events=EventClient(wiring.channel("local")),
         event_sender=catalogs,
-        keys=CatalogKeys(current, assembly.near_keys),
+        keys=CatalogKeys(current),
         sessions=CatalogSessions(current),
         queries=CatalogQueries(current),
         console=CatalogConsole(current),

@@ -53,7 +53,7 @@ def build_catalog(assembly: Assembly) -> None:
         node_enforces=assembly.node_enforces,
     )
     assembly.is_catalog_closed = lambda: bool(role.access.refusal)
-    assembly.catalog_writer, assembly.near_keys = role.near_writer, role.near_keys
+    assembly.catalog_writer = role.near_writer
     assembly.wiring.handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, role.servicer)
     assembly.wiring.handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, role.stream_servicer)
     assembly.wiring.handlers.add(keys_pb2_grpc.add_KeyValueServiceServicer_to_server, role.keys_servicer)

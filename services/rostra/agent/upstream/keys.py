@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncGenerator, Sequence
-from typing import Final, Protocol
+from typing import Final
 
 from grpc import aio
 
@@ -23,37 +23,22 @@ from rostra.v1 import common_pb2, keys_pb2
 REQUEST_ID_BYTES: Final = 16
 
 
-class NearKeyReader(Protocol):
-    """The keys of a catalog in this process."""
-
-    def index_now(self, consistency: Consistency) -> int: ...
-
-    def get_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None: ...
-
-
 class CatalogKeys:
     """Implements the gateway's interface for keys."""
 
-    def __init__(self, current: CurrentCatalog, near: NearKeyReader | None = None) -> None:
+    def __init__(self, current: CurrentCatalog) -> None:
         self._current = current
-        self._near = near
         self._last: tuple[aio.Channel, KeyValueClient] | None = None
-        self._last_answer: tuple[keys_pb2.GetKeysResponse, FoundKeys] | None = None
-
-    def index_now(self, consistency: Consistency) -> int:
-        return 0 if self._near is None else self._near.index_now(consistency)
 
     def get_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
-        if self._near is not None and (found := self._near.get_at_once(keys, consistency)) is not None:
-            return found
         channel = self._current.channel_now()
         answer = None if channel is None else self._client(channel).get_at_once(keys, consistency)
         if answer is None or any(result.refusal for result in answer.results):  # ``get`` raises the refusal
             return None
-        return self._found(answer)
+        return _found(answer)
 
     async def get(self, keys: Sequence[bytes], consistency: Consistency, datacenter: str = "") -> FoundKeys:
-        found = self._found(await self._current.ask(lambda channel: self._client(channel, datacenter).get(keys, consistency)))
+        found = _found(await self._current.ask(lambda channel: self._client(channel, datacenter).get(keys, consistency)))
         if not found.keys:
             raise Unavailable("the catalog answered without a key")
         return found
@@ -90,12 +75,6 @@ class CatalogKeys:
 
     def read(self, transaction: Transaction, consistency: Consistency, datacenter: str = "") -> AsyncGenerator[TransactionResult, None]:
         return read_in_parts(self._current, transaction, consistency, datacenter)
-
-    def _found(self, answer: keys_pb2.GetKeysResponse) -> FoundKeys:
-        """Converts an answer. A catalog in this process gives the same one while it is true."""
-        if self._last_answer is None or self._last_answer[0] is not answer:
-            self._last_answer = (answer, _found(answer))
-        return self._last_answer[1]
 
     def _client(self, channel: aio.Channel, datacenter: str = "") -> KeyValueClient:
         """The client of this datacenter is kept, because making one takes longer than a call."""

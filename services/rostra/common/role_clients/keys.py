@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Final
+from typing import Any
 
 from grpc import aio
 from msgspec import Struct
@@ -17,10 +17,6 @@ from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.errors import Unavailable
 from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
-
-MAX_KEPT: Final = 1024
-KEPT_KEY_BYTES: Final = 256
-"""Requests for longer keys are not kept."""
 
 
 class Outcome(Struct, frozen=True):
@@ -37,8 +33,6 @@ class KeyValueClient:
     def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
         self._stub: Any = KeyValueServiceStub(channel)
         self._datacenter = datacenter
-        self._kept: dict[tuple[bytes, Consistency], keys_pb2.GetKeysRequest] = {}
-        """Requests for one key. Making one takes as long as answering it."""
 
     async def get(
         self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT, timeout_s: float = TIMEOUT_S
@@ -52,16 +46,7 @@ class KeyValueClient:
     def get_at_once(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse | None:
         """``get`` without a turn of the event loop. None if the catalog is in another process, would have to wait, or refuses."""
         at_once: Callable[[object], keys_pb2.GetKeysResponse | None] | None = getattr(self._stub.GetKeys, "at_once", None)
-        if at_once is None:
-            return None
-        if len(keys) > 1 or len(keys[0]) > KEPT_KEY_BYTES:
-            return at_once(self._get(keys, consistency, TIMEOUT_S))
-        request = self._kept.get((keys[0], consistency))
-        if request is None:
-            if len(self._kept) >= MAX_KEPT:
-                self._kept.clear()
-            request = self._kept[keys[0], consistency] = self._get(keys, consistency, TIMEOUT_S)
-        return at_once(request)
+        return None if at_once is None else at_once(self._get(keys, consistency, TIMEOUT_S))
 
     async def list(
         self,
