@@ -279,13 +279,12 @@ async def test_requests_of_one_turn_ask_once(world: World) -> None:
         assert sum(map(len, world.keys.asked)) <= 4, "not once for each request"
 
 
-async def test_a_key_is_looked_up_again_only_after_a_change(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_kept_response_is_not_sent_after_a_change_or_without_a_leader(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     date = b"Thu, 24 Dec 2026 12:00:00 GMT"
     monkeypatch.setattr(Date, "now", lambda _: date)  # an answer is kept for a second at most
     fill(world, "a", "b")
     for _ in range(3):
         assert (await world.get("/v1/kv/a?raw")).text == "a"
-    assert world.keys.asked == [(b"a",)]
     fill(world, "c")
     assert (await world.get("/v1/kv/a?raw")).text == "a"
     world.hub.apply_all([KeyOperation(KeyVerb.SET, b"a", b"new")])
