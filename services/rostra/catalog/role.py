@@ -31,7 +31,6 @@ from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.duplicate_ids import refuse_duplicate_id
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.read_rounds import ReadRounds
-from rostra.catalog.kv.near_keys import NearKeys
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.queries.servicer import QueryServicer
 from rostra.catalog.serving.access_control import AccessControl, AccessSettings
@@ -123,7 +122,6 @@ class CatalogRole:
             hold_s=hold_s,
             rng=rng,
             admit=self._admit,
-            commit_at_once=self.driver.commit_at_once,
         )
         self.reads = ReadRounds(consensus, self.driver.applied, self.leadership.patience_s, hold_s=hold_s, rng=rng)
         self.members = MemberTracker(gossip, rng)
@@ -183,7 +181,6 @@ class CatalogRole:
             datacenters=self.datacenters,
         )
         self.near_writer: CatalogWriter = NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else self.writes
-        self.near_keys = NearKeys(parts)
         self.servicer = CatalogServicer(parts, self.autopilot_client, consensus, gossip, self.agreement)
         self.snapshot_servicer = SnapshotServicer(parts)
         self.stream_servicer = CatalogStreamServicer(parts)

@@ -34,8 +34,6 @@ MAX_COMMAND_BYTES: Final = (1 << 20) - 16 * 1024
 """Largest encoded command. A message has at most 1 MiB, and this leaves room for the fields around the command."""
 MAX_BATCH: Final = 512
 MAX_BATCH_BYTES: Final = 512 * 1024
-MAX_BYTES_AT_ONCE: Final = 8 * 1024
-"""Batches that are committed at once are smaller, because nothing else runs while they are applied."""
 REQUEST_ID_BYTES: Final = 16
 GRACE_S: Final = 0.2
 """Extra time after the deadline. Consensus may still say that the write was not done, which is better than an unknown outcome."""
@@ -79,8 +77,7 @@ class CommandWriter:
     """The pending writes of this catalog.
 
     ``results`` returns the remembered outcomes. ``patience_s`` returns how long to wait for a leader, given the hold time.
-    ``admit`` raises an error for a command that must not be proposed. ``commit_at_once`` applies commands within the call and returns
-    their outcomes, or nothing if that is not possible."""
+    ``admit`` raises an error for a command that must not be proposed."""
 
     def __init__(
         self,
@@ -91,15 +88,9 @@ class CommandWriter:
         hold_s: float,
         rng: random.Random,
         admit: Callable[[Command], None],
-        commit_at_once: Callable[[Sequence[EncodedCommand]], Sequence[CommandOutcome]],
     ) -> None:
         self._consensus = consensus
         self._admit = admit
-        self._commit_at_once = commit_at_once
-        self._max_bytes = MAX_BYTES_AT_ONCE
-        self._gathers = False
-        """Whether writes wait for the next turn of the event loop, which commits them together. The first write of a turn does not wait,
-        unless the turn before had several."""
         self._results = results
         self._patience_s = patience_s
         self._hold_s = hold_s
@@ -125,34 +116,9 @@ class CommandWriter:
             raise outcome.error
         return outcome.index
 
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        """Commits and applies commands within the call. Returns the outcomes of the first ones, as many as do not take long; none if the
-        commands must be proposed. They need no request ID, because nobody repeats them."""
-        if self._patience_s(self._hold_s) <= 0:
-            return ()
-        batch: list[EncodedCommand | RostraError] = []
-        size = 0
-        for command in commands:
-            try:
-                check_command(command)
-                encoded = self._encode(command, b"")
-            except RostraError as error:
-                batch.append(error)
-                continue
-            size += len(encoded.data)
-            if size > MAX_BYTES_AT_ONCE and batch:
-                break
-            batch.append(encoded)
-        valid = [each for each in batch if isinstance(each, EncodedCommand)]
-        applied = self._commit_at_once(valid) if valid else ()
-        if len(applied) < len(valid):
-            return ()
-        outcomes = iter(applied)
-        return [each if isinstance(each, RostraError) else _outcome(next(outcomes)) for each in batch]
-
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         """``write`` with a callback. Raises the error if the command is refused at once."""
-        self.start(command, lambda applied: tell(_outcome(applied)))
+        self.start(command, lambda applied: tell(applied.error or applied.index))
         return True
 
     async def transact(
@@ -191,13 +157,7 @@ class CommandWriter:
         deadline = asyncio.get_running_loop().time() + timeout_s
         write = self._writes.get(request_id)
         if write is None:
-            encoded = self._encode(command, request_id)
-            if not (self._gathers or self._writes or only_in_term) and (outcomes := self._commit_at_once([encoded])):
-                self._gathers = True
-                asyncio.get_running_loop().call_soon(self._begin_turn)
-                tell(outcomes[0])
-                return None
-            write = self._add(_Write(encoded, deadline, only_in_term, is_named))
+            write = self._add(_Write(self._encode(command, request_id), deadline, only_in_term, is_named))
         elif subject_of(write.encoded.command) != _subject_in_log(command):
             raise reused_id()
         write.deadline = max(write.deadline, deadline)
@@ -296,17 +256,8 @@ class CommandWriter:
             await self._queued.wait()
             self._queued.clear()
             while batch := self._take_batch():
-                self._gathers = len(batch) > 1
-                if not any(write.only_in_term for write in batch) and self._commit_at_once([write.encoded for write in batch]):
-                    self._max_bytes = MAX_BYTES_AT_ONCE
-                    await asyncio.sleep(0)
-                else:
-                    self._max_bytes = MAX_BATCH_BYTES
-                    if not self._propose_here(batch):
-                        await stream.send(self._proposals(batch))
-
-    def _begin_turn(self) -> None:
-        self._gathers = bool(self._queue)
+                if not self._propose_here(batch):
+                    await stream.send(self._proposals(batch))
 
     def _propose_here(self, batch: Sequence[_Write]) -> bool:
         """Proposes the writes by a call, if the log is in this process and they differ only in their commands. The stream would take four
@@ -347,7 +298,7 @@ class CommandWriter:
         size = 0
         while self._queue and len(batch) < MAX_BATCH:
             request_id, write = next(iter(self._queue.items()))
-            if batch and size + len(write.encoded.data) > self._max_bytes:
+            if batch and size + len(write.encoded.data) > MAX_BATCH_BYTES:
                 break
             del self._queue[request_id]
             self._last_sequence += 1
@@ -422,10 +373,6 @@ class CommandWriter:
 def _subject_in_log(command: Command) -> bytes:
     """The subject of the command as every catalog would read it."""
     return subject_of(encode_command(command, b"").command)
-
-
-def _outcome(applied: CommandOutcome) -> Outcome:
-    return applied.error or applied.index
 
 
 def _outcomes(decided: asyncio.Future[list[Committed | RostraError]], count: int) -> Sequence[Committed | RostraError]:

@@ -24,7 +24,7 @@ from rostra.catalog.driver.handover import Handover
 from rostra.catalog.driver.publications import Publications
 from rostra.catalog.driver.replaced_log import is_log_replaced
 from rostra.common.model.changes import Command
-from rostra.common.model.commands import EncodedCommand, command_from_proto
+from rostra.common.model.commands import command_from_proto
 from rostra.common.role_clients.consensus import (
     AttachStream,
     CommittedEntry,
@@ -191,22 +191,6 @@ class CatalogDriver:
         self.caught_up = self.caught_up or self.state.applied_index >= event.commit_index
         self._count(len(event.entries), time.perf_counter() - started)
 
-    def commit_at_once(self, batch: Sequence[EncodedCommand]) -> Sequence[CommandOutcome]:
-        """Commits, applies and publishes commands within this call, and returns their outcomes. Returns none if consensus has to wait for
-        something: nothing was done, and the commands must be proposed."""
-        state, log = self.state, self._consensus.near_log
-        if log is None:
-            return ()
-        level = max([each.level for each in batch])
-        entries = log.commit_at_once([each.data for each in batch], level, state.applied_index, state.applied_term)
-        if not entries:
-            return ()
-        started = time.perf_counter()
-        outcomes = [self._apply_command(entry, each.command, each.request_id) for entry, each in zip(entries, batch, strict=True)]
-        self._publish()
-        self._count(len(entries), time.perf_counter() - started)
-        return outcomes
-
     def _count(self, entries: int, took_s: float) -> None:
         self._applied_entries += entries
         metrics.APPLY_SECONDS.observe(took_s)
@@ -237,7 +221,7 @@ class CatalogDriver:
         for request_id, outcome in outcomes:
             self._on_applied(request_id, outcome)
 
-    def _apply_command(self, entry: CommittedEntry, command: Command | BadRequest, request_id: bytes) -> CommandOutcome:
+    def _apply_command(self, entry: CommittedEntry, command: Command | BadRequest, request_id: bytes) -> None:
         if isinstance(command, BadRequest):
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
         else:
@@ -249,7 +233,6 @@ class CatalogDriver:
         if applied.keys.removed:
             self._discarded.add(records for _, records in applied.keys.removed)
         self._outcomes.append((request_id, applied.outcome))
-        return applied.outcome
 
     def _restored(self) -> None:
         """Publishes the restored state. Every watcher gets a new snapshot of its topics."""

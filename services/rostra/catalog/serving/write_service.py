@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import Tell
@@ -90,10 +90,6 @@ class NearWriter:
         timeout_ms = 0 if timeout_s is None else milliseconds(timeout_s)
         return await self._writes.write(command, common_pb2.RequestHeader(request_id=request_id, timeout_ms=timeout_ms))
 
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        """Never: rights and the audit log may have to wait."""
-        return ()
-
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
-        """Never, for the same reason."""
+        """Never: rights and the audit log may have to wait."""
         return False

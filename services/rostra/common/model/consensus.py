@@ -61,13 +61,7 @@ wait for something: it then gets them from its stream."""
 
 
 class NearLog(Protocol):
-    """The log of this process, for calls that need no stream. The first three raise the error if the commands are refused."""
-
-    def commit_at_once(self, commands: Sequence[bytes], level: int, applied_index: int, applied_term: int) -> Sequence[CommittedEntry]:
-        """Commits commands within the call, if that has to wait for nothing. ``applied_index`` and ``applied_term`` are those of the last
-        entry that the state machine has applied. It must apply the returned entries at once, because they are not delivered again. No
-        entries: nothing was done, and the commands must be proposed."""
-        ...
+    """The log of this process, for calls that need no stream. The first two raise the error if the commands are refused."""
 
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1

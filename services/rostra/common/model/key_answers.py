@@ -18,12 +18,10 @@ class FoundKey(Struct, frozen=True, gc=False):
 
 
 class FoundKeys(Struct, frozen=True):
-    """The first keys of a request, in order. Ask again for the others. ``contact`` says how fresh they are. ``as_of`` is the log index of
-    the state that was read; 0 if it is not known."""
+    """The first keys of a request, in order. Ask again for the others. ``contact`` says how fresh they are."""
 
     keys: Sequence[FoundKey]
     contact: Contact
-    as_of: int = 0
 
 
 class ListedKeys(Struct, frozen=True):

@@ -213,9 +213,6 @@ class Hub:
                     await self._watch_driver.applied.wait_for(index)
         await self.caught_up(index, timeout_s=CATCH_UP_S)
 
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        return () if self._near is None or self.callers.refusal else self._near.write_at_once(commands)
-
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         if self._near is not None and not self.callers.refusal:
             return self._near.write_soon(command, tell)

@@ -86,11 +86,6 @@ class CatalogWriter(Protocol):
         """Proposes ``command``. Returns its log index when this catalog has applied it. Raises the same errors as ``Writer.write``."""
         ...
 
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        """Commits and applies commands within the call. Returns the outcomes of the first ones, as many as do not take long; none if the
-        commands must be proposed."""
-        ...
-
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         """``write`` without a wait: calls ``tell`` with the outcome. Returns False, and does nothing, if that is not possible. ``tell``
         must not write anything itself."""
@@ -113,10 +108,6 @@ class Writer(Protocol):
 
 class BatchWriter(Writer, Protocol):
     """The same, and writes without a wait. After these, the views may be behind."""
-
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        """As ``CatalogWriter.write_at_once``."""
-        ...
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         """As ``CatalogWriter.write_soon``."""

@@ -132,13 +132,6 @@ class Log:
         last = entries[-1]
         self.last_index, self.last_term, self.last_time_ns = last.index, last.term, last.time_ns
 
-    def append_stored(self, entries: Sequence[Entry]) -> None:
-        """``append`` for entries that the store takes at once. It must have all earlier ones."""
-        assert self.stable_index == self.last_index
-        self.append(entries)
-        self.stable_index = self._written_index = self.last_index
-        self._trim()
-
     def find_conflict(self, entries: Sequence[Entry]) -> int:
         """The index of the first of ``entries`` that the log does not have with the same term; one past the last if it has all of them."""
         for entry in entries:

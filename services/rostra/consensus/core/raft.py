@@ -266,25 +266,9 @@ class Core:
             raise Busy("too many entries are waiting for a quorum")
         assert commands
         index = self.log.last_index + 1
-        self._append(self._entries_of(commands, wall_ns))
-        return index
-
-    def commit_alone(self, commands: Sequence[bytes], wall_ns: int) -> Sequence[Entry]:
-        """Appends and commits commands in one step. This needs a confirmed leader without other members, and a store that never waits. The
-        caller must store the entries before it calls anything else. Returns none if something has to be done first."""
-        log = self.log
-        if self._progress or self._pending_restore is not None or not self.term_confirmed:
-            return ()
-        if not self.commit_index == log.stable_index == log.last_index:
-            return ()
-        entries = self._entries_of(commands, wall_ns)
-        log.append_stored(entries)
-        self.commit_index = log.last_index
-        return entries
-
-    def _entries_of(self, commands: Sequence[bytes], wall_ns: int) -> Sequence[Entry]:
         time_ns, term, kind = max(self.log.last_time_ns, wall_ns), self.term, int(EntryKind.COMMAND)
-        return [Entry(index, term, kind, time_ns, data) for index, data in enumerate(commands, self.log.last_index + 1)]
+        self._append([Entry(each, term, kind, time_ns, data) for each, data in enumerate(commands, index)])
+        return index
 
     def require_level(self, level: int, wall_ns: int, now: float) -> None:
         """Must be called before commands of that level are proposed. The first time, every member must have told this server, or an

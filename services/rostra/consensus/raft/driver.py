@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from random import Random
 from typing import Final
 
-from rostra.common.model.consensus import Committed, CommittedEntry, TakeEntries
+from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.events import Event
@@ -31,7 +31,6 @@ from rostra.consensus.raft.proposer import Proposer
 from rostra.consensus.raft.reads import ReadBatches
 from rostra.consensus.raft.state_machines import StateMachines
 from rostra.consensus.service import report
-from rostra.consensus.service.convert import committed
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import HEARTBEAT_DELAY, RAFT, Elections, count_event, observe_step
 from rostra.consensus.service.proposals import Outcome
@@ -357,25 +356,6 @@ class Consensus:
             self._forwarded_at[forwarded_by] = self._clock()
         self.wake()
         return future
-
-    def commit_at_once(self, commands: Sequence[bytes], level: int, applied_index: int, applied_term: int) -> Sequence[CommittedEntry]:
-        """Implements ``NearLog``, for the only member of a cluster with its log in memory."""
-        core, log, near = self.core, self.core.log, self.state_machines.near
-        if self._thread is not None or near is None or level > core.configuration.level:
-            return ()
-        if (log.last_index, log.last_term) != (applied_index, applied_term):
-            return ()
-        began = self._clock()
-        entries = core.commit_alone(commands, self._wall_ns())
-        if not entries:
-            return ()
-        self._store.perform([Write(0, entries=entries)])
-        near.skip(log.last_index)
-        self.state_machines.wake()
-        if self.state_machines.is_snapshot_due:
-            self.wake()
-        self._proposer.committed_at_once(len(entries), self._clock() - began)
-        return committed(entries)
 
     def deliver_by(self, take: TakeEntries) -> None:
         """Implements ``NearLog``."""

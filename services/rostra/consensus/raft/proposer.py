@@ -151,14 +151,6 @@ class Proposer:
             self._answered_count += before - self._pending.count
             self._answered_at = now
 
-    def committed_at_once(self, count: int, took_s: float) -> None:
-        """Takes note of commands that were committed without passing through here."""
-        self._seen_commit = self._core.commit_index
-        RAFT.count("raft.apply", count)
-        RAFT.set("raft.leader.dispatchNumLogs", count)
-        RAFT.set("raft.commitNumLogs", count)
-        RAFT.observe("raft.commitTime", took_s)
-
     def give_up(self) -> None:
         """The server stops: refuses or gives up all proposals."""
         for waiting in self._waiting:

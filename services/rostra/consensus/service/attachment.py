@@ -148,11 +148,6 @@ class Attachment:
         if not had_room:
             self._changed.set()
 
-    def skip(self, index: int) -> None:
-        """The next entries, up to ``index``, are not delivered here: the state machine has got them by a call."""
-        self._sent_index = index
-        self.applied(index)
-
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
         """The data of a snapshot that a ``Restore`` named, in chunks."""
         return self._host.read_snapshot(meta)
@@ -183,7 +178,8 @@ class Attachment:
         entries = self._host.view.log.slice(self._sent_index + 1, end + 1, max_bytes=FEW_BYTES)
         if entries[-1].index != end or not self.take(committed(entries)):
             return False
-        self.skip(end)
+        self._sent_index = end
+        self.applied(end)
         return True
 
     def detach(self) -> None:

@@ -118,18 +118,18 @@ async def test_within_the_process_a_key_is_read_without_a_turn_of_the_loop(near:
     assert answer.results[0].record.value == b"v"
 
 
-async def test_the_gateway_of_the_process_reads_keys_by_a_call(near: World) -> None:
+async def test_a_read_without_a_turn_of_the_loop_is_fresh_and_bounded(near: World) -> None:
     await near.keys.write(put(b"k"))
-    assert near.role.near_keys.get_at_once([b"k"], Consistency.DEFAULT) is None, "the leader has to be asked"
+    assert near.keys.get_at_once([b"k"], Consistency.DEFAULT) is None, "the leader has to be asked"
     near.consensus.knows_at_once = True
-    found = near.role.near_keys.get_at_once([b"k", b"none"], Consistency.DEFAULT)
+    found = near.keys.get_at_once([b"k", b"none"], Consistency.DEFAULT)
     assert found is not None
-    assert [each.record and each.record.value for each in found.keys] == [b"v", None]
+    assert [each.HasField("record") for each in found.results] == [True, False]
     for number in range(8):
         await near.keys.write(put(b"%d" % number, bytes(500_000)))
-    some = near.role.near_keys.get_at_once([b"%d" % number for number in range(8)], Consistency.DEFAULT)
+    some = near.keys.get_at_once([b"%d" % number for number in range(8)], Consistency.DEFAULT)
     assert some is not None
-    assert len(some.keys) == 5
+    assert len(some.results) == 5
 
 
 async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:

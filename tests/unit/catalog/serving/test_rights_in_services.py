@@ -86,12 +86,12 @@ async def test_a_kept_answer_is_only_for_those_who_may_read_the_key(world: World
 
 async def test_the_gateway_of_the_process_gets_only_keys_that_the_token_may_read(world: World) -> None:
     world.consensus.knows_at_once = True
-    near = world.role.near_keys
+    near = world.keys
     with acting_for(await token(world, APP)):
         found = near.get_at_once([b"app/x"], Consistency.DEFAULT)
         assert found is not None
-        assert [each.record and each.record.value for each in found.keys] == [b"value"]
-        assert near.get_at_once([b"app/x", b"other"], Consistency.DEFAULT) is None
+        assert [each.record.value for each in found.results] == [b"value"]
+        assert [bool(each.refusal) for each in near.get_at_once([b"app/x", b"other"]).results] == [False, True]
     assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
     with acting_for("unknown"):
         assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
