@@ -9,7 +9,7 @@ import time
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from rostra.catalog import metrics
 from rostra.catalog.acl.leader import AccessLeader
@@ -18,7 +18,6 @@ from rostra.catalog.acl.replication_servicer import AclReplicationServicer
 from rostra.catalog.acl.servicer import AclServicer
 from rostra.catalog.backup.servicer import SnapshotServicer
 from rostra.catalog.cluster.autopilot import Autopilot
-from rostra.catalog.cluster.autopilot_client import AutopilotClient
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
@@ -55,29 +54,48 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.views.reader import CatalogWriter
 from rostra.common.views.silence import ASKED_CONTACT_S
 from rostra.errors import NotReady, NotServed
+from rostra.v1.acl_pb2_grpc import add_AclServiceServicer_to_server
+from rostra.v1.acl_replication_pb2_grpc import add_AclReplicationServiceServicer_to_server
+from rostra.v1.catalog_pb2_grpc import add_CatalogServiceServicer_to_server
+from rostra.v1.catalog_stream_pb2_grpc import add_CatalogStreamServiceServicer_to_server
+from rostra.v1.console_pb2_grpc import add_ConsoleServiceServicer_to_server
+from rostra.v1.keys_pb2_grpc import add_KeyValueServiceServicer_to_server
+from rostra.v1.queries_pb2_grpc import add_QueryServiceServicer_to_server
+from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_server
+from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
+from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 
 log = logging.getLogger("rostra.catalog")
 
 CONTACT_S: Final = 1.0
 
 
-class SessionSettings(Struct, frozen=True):
-    """The shortest time to live that is accepted, and after how many times its time to live a session ends."""
+class CatalogSettings(Struct, frozen=True, kw_only=True):
+    """How a catalog works. Without ``access`` there is no access control, and without ``audit`` no audit log."""
 
-    min_ttl_s: float = 10.0
-    ttl_multiplier: int = 2
-
-
-DEFAULT_SESSIONS: Final = SessionSettings()
+    observer: bool = False
+    """Only serves reads: it hands over no snapshots and does no work for the leader."""
+    hold_s: float = HOLD_S
+    autopilot: AutopilotConfiguration = field(default_factory=AutopilotConfiguration)
+    """Applies until an operator writes another configuration."""
+    heartbeat_s: float = 0.0
+    """Raft's heartbeat interval."""
+    session_ttl_min_s: float = 10.0
+    session_ttl_multiplier: int = 2
+    """A session ends after this many times its time to live."""
+    access: AccessSettings | None = None
+    audit: AuditSettings | None = None
+    node_enforces: bool = False
+    """At the start, the gossip role of this node has access control on."""
 
 
 class CatalogRole:
-    """The catalog role. An ``observer`` only serves reads: it hands over no snapshots and does no work for the leader. While consensus is
-    unreachable, the catalog still answers stale reads."""
+    """The catalog role. While consensus is unreachable, it still answers stale reads."""
 
     name = "catalog"
 
@@ -86,49 +104,45 @@ class CatalogRole:
         identity: Identity,
         consensus: ConsensusClient,
         gossip: GossipClient,
-        *,
-        observer: bool = False,
-        hold_s: float = HOLD_S,
-        autopilot: AutopilotConfiguration | None = None,
-        heartbeat_s: float = 0.0,
-        sessions: SessionSettings = DEFAULT_SESSIONS,
-        access: AccessSettings | None = None,
-        audit: AuditSettings | None = None,
+        settings: CatalogSettings,
         connect_elsewhere: ConnectElsewhere = nowhere,
-        node_enforces: bool = False,
         rng: random.Random | None = None,
     ) -> None:
-        """``autopilot`` applies until an operator writes another configuration. ``heartbeat_s`` is Raft's heartbeat interval.
-        Without ``access`` there is no access control, and ``acl_servicer`` is None. Without ``audit`` there is no audit log.
-        ``connect_elsewhere`` makes a channel to another server from its address and datacenter. ``node_enforces``: at the start, the gossip
-        role of this node has access control on."""
-        initial = autopilot or AutopilotConfiguration()
-        rng = rng or random.Random()
-        consensus = consensus.on_behalf_of(identity, self.name)
-        self._observer = observer
+        """``connect_elsewhere`` makes a channel to another server from its address and datacenter."""
+        self._identity = identity
+        self._consensus = consensus.on_behalf_of(identity, self.name)
+        self._gossip = gossip
+        self._settings = settings
+        self._connect = connect_elsewhere
+        self._rng = rng or random.Random()
+        self._build_state_machine()
+        self._build_cluster()
+        self._build_parts()
+        self._build_subjects()
+        self._build_access()
+
+    def _build_state_machine(self) -> None:
+        consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
         self.driver = CatalogDriver(
             consensus,
-            primary=not observer,
+            primary=not self._settings.observer,
             command_of=lambda data: self.writes.command_of(data),
             on_applied=lambda request_id, outcome: self.writes.applied(request_id, outcome),
             on_replaced=self._replaced,
             rng=rng,
         )
         self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
-        self.writes = CommandWriter(
-            consensus,
-            lambda: self.driver.state.results,
-            self.leadership.patience_s,
-            hold_s=hold_s,
-            rng=rng,
-            admit=self._admit,
-        )
-        self.reads = ReadRounds(consensus, self.driver.applied, self.leadership.patience_s, hold_s=hold_s, rng=rng)
+        patience_s = self.leadership.patience_s
+        self.writes = CommandWriter(consensus, lambda: self.driver.state.results, patience_s, hold_s=hold_s, rng=rng, admit=self._admit)
+        self.reads = ReadRounds(consensus, self.driver.applied, patience_s, hold_s=hold_s, rng=rng)
+
+    def _build_cluster(self) -> None:
+        identity, gossip, rng = self._identity, self._gossip, self._rng
         self.members = MemberTracker(gossip, rng)
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
-        self.succession = Succession(identity, consensus, self.members, self.leadership, connect_elsewhere)
+        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
@@ -139,66 +153,79 @@ class CatalogRole:
             writes=self.writes,
         )
         self.autopilot = Autopilot(
-            consensus=consensus,
+            consensus=self._consensus,
             datacenter=identity.datacenter,
             members=self.members,
             leadership=self.leadership,
-            settings=lambda: self.driver.state.autopilot or initial,
-            heartbeat_s=heartbeat_s,
+            settings=lambda: self.driver.state.autopilot or self._settings.autopilot,
+            heartbeat_s=self._settings.heartbeat_s,
         )
-        self.datacenters = DatacenterRouter(identity, gossip, connect_elsewhere, rng)
-        self._leader = LeaderChannel(identity, self.leadership, connect_elsewhere)
-        self.autopilot_client = AutopilotClient(self.autopilot, self._leader)
-        self.access = AccessControl(identity.datacenter, lambda: self.driver.state, self._catch_up, access)
-        self._tokens = TokenTopics(self.access, lambda: self.driver.state.topics.of(ACCESS_TOPIC))
+
+    def _build_parts(self) -> None:
+        settings = self._settings
+        self.access = AccessControl(self._identity.datacenter, lambda: self.driver.state, self._catch_up, settings.access)
         self.driver.publications.on_access_change = self._access_changed
-        self.agreement: ServerAgreement | None = None
-        if access is None:
-
-            def gossip_enforces() -> bool:
-                own = self.members.members.get(identity.name)
-                return node_enforces and not observer if own is None else enforces(own.tags)
-
-            around = Surroundings(
-                has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
-                node_enforces=gossip_enforces,
-                is_leader=lambda: self.leadership.current.is_leader,
-                close=self._close,
-            )
-            self.agreement = ServerAgreement(identity, consensus, connect_elsewhere, around, observer=observer)
-        self._audit_file = AuditFile(audit) if audit is not None else None
+        self._audit_file = AuditFile(settings.audit) if settings.audit is not None else None
         append = self._audit_file.append if self._audit_file is not None else None
         self.audit = AuditLog(append, self.access.caller_now, is_secret=self.access.is_secret)
-        parts = CatalogParts(
-            identity=identity,
+        self._parts = parts = CatalogParts(
+            identity=self._identity,
             access=self.access,
             audit=self.audit,
-            tokens=self._tokens,
+            tokens=TokenTopics(self.access, lambda: self.driver.state.topics.of(ACCESS_TOPIC)),
             driver=self.driver,
             reads=self.reads,
             writes=self.writes,
             leadership=self.leadership,
-            datacenters=self.datacenters,
+            leader=LeaderChannel(self._identity, self.leadership, self._connect),
+            datacenters=DatacenterRouter(self._identity, self._gossip, self._connect, self._rng),
         )
         self.near_writer: CatalogWriter = NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else self.writes
-        self.servicer = CatalogServicer(parts, self.autopilot_client, consensus, gossip, self.agreement)
-        self.snapshot_servicer = SnapshotServicer(parts)
+
+    def _build_subjects(self) -> None:
+        parts = self._parts
         self.stream_servicer = CatalogStreamServicer(parts)
-        self.keys_servicer = KeyValueServicer(parts)
         self.console_servicer = ConsoleServicer(parts, lambda: self.members.members)
-        self.queries_servicer = QueryServicer(parts, rng)
-        self.session_expiry = SessionExpiry(parts, sessions.ttl_multiplier)
-        self.sessions_servicer = SessionServicer(parts, self.session_expiry, self._leader, min_ttl_s=sessions.min_ttl_s)
-        self.session_renewals = SessionRenewals(self.session_expiry, self._leader)
-        self.registration_servicer = RegistrationServicer(parts, self.session_renewals.renew)
-        self.access_leader = AccessLeader(parts, access) if access is not None else None
+        self.session_expiry = SessionExpiry(parts, self._settings.session_ttl_multiplier)
+        self.sessions_servicer = SessionServicer(parts, self.session_expiry, min_ttl_s=self._settings.session_ttl_min_s)
+        self.session_renewals = SessionRenewals(self.session_expiry, parts.leader)
+
+    def _build_access(self) -> None:
+        """With access control, its service and the leader's work. Without it, the check that no other server enforces it."""
+        parts, access = self._parts, self._settings.access
+        self.access_leader: AccessLeader | None = None
         self.acl_servicer: AclServicer | None = None
-        if access is not None and self.access_leader is not None:
-            self.acl_servicer = AclServicer(parts, access, self.access_leader, self._leader)
-        self.replica = AccessReplica(parts, access.replica) if access is not None and access.replica is not None else None
-        self.replication_servicer = AclReplicationServicer(parts, self._leader, self.replica) if access is not None else None
-        if self.agreement is not None:
-            self.agreement.decide()
+        self.replica: AccessReplica | None = None
+        self.agreement: ServerAgreement | None = None
+        if access is not None:
+            self.access_leader = AccessLeader(parts, access)
+            self.acl_servicer = AclServicer(parts, access, self.access_leader)
+            self.replica = AccessReplica(parts, access.replica) if access.replica is not None else None
+            return
+        around = Surroundings(
+            has_records=lambda: MANAGEMENT_POLICY in self.driver.state.store.access.policies,
+            node_enforces=self._gossip_enforces,
+            is_leader=lambda: self.leadership.current.is_leader,
+            close=self._close,
+        )
+        self.agreement = ServerAgreement(self._identity, self._consensus, self._connect, around, observer=self._settings.observer)
+        self.agreement.decide()
+
+    def add_servicers(self, handlers: Handlers) -> None:
+        """Adds the gRPC services of this catalog."""
+        parts = self._parts
+        discovery = CatalogServicer(parts, self.autopilot, self._consensus, self._gossip, self.agreement)
+        handlers.add(add_CatalogServiceServicer_to_server, discovery)
+        handlers.add(add_CatalogStreamServiceServicer_to_server, self.stream_servicer)
+        handlers.add(add_KeyValueServiceServicer_to_server, KeyValueServicer(parts))
+        handlers.add(add_SessionServiceServicer_to_server, self.sessions_servicer)
+        handlers.add(add_RegistrationServiceServicer_to_server, RegistrationServicer(parts, self.session_renewals.renew))
+        handlers.add(add_QueryServiceServicer_to_server, QueryServicer(parts, self._rng))
+        handlers.add(add_ConsoleServiceServicer_to_server, self.console_servicer)
+        handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts))
+        if self.acl_servicer is not None:
+            handlers.add(add_AclServiceServicer_to_server, self.acl_servicer)
+            handlers.add(add_AclReplicationServiceServicer_to_server, AclReplicationServicer(parts, self.replica))
 
     @property
     def ready(self) -> bool:
@@ -226,7 +253,7 @@ class CatalogRole:
                     tasks.create_task(self._audit_file.run(), name="catalog: audit log")
                 if self.agreement is not None:
                     tasks.create_task(self.agreement.run(), name="catalog: agreement about access control")
-                if not self._observer:
+                if not self._settings.observer:
                     tasks.create_task(self.members.run(), name="catalog: members")
                     tasks.create_task(self.missing_nodes.run(), name="catalog: missing nodes")
                     tasks.create_task(self.succession.run(), name="catalog: succession")
@@ -245,8 +272,8 @@ class CatalogRole:
         await self.sessions_servicer.stop()
         self.stream_servicer.end_watches(NotReady("the catalog stops"))
         await asyncio.sleep(0)
-        await self.datacenters.close()
-        await self._leader.close()
+        await self._parts.datacenters.close()
+        await self._parts.leader.close()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """The ``catalog`` group of ``rostra info``, and the current leader under Consul's names."""
@@ -270,7 +297,7 @@ class CatalogRole:
         while True:
             self.stream_servicer.tell_contact()
             self.driver.publications.sweep(time.monotonic())
-            self._tokens.sweep(time.monotonic())
+            self._parts.tokens.sweep(time.monotonic())
             self.console_servicer.sweep(time.monotonic())
             store = self.driver.state.store
             self.driver.show_applied()
@@ -290,8 +317,12 @@ class CatalogRole:
             await asyncio.sleep(ASKED_CONTACT_S)
             self.stream_servicer.tell_waiting()
 
+    def _gossip_enforces(self) -> bool:
+        own = self.members.members.get(self._identity.name)
+        return self._settings.node_enforces and not self._settings.observer if own is None else enforces(own.tags)
+
     def _access_changed(self, index: int, keys: Collection[str] | None) -> None:
-        self._tokens.changed(index, keys)
+        self._parts.tokens.changed(index, keys)
         if self.agreement is not None:
             self.agreement.decide()
 

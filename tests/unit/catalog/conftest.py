@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from grpc import aio
 
-from rostra.catalog.role import CatalogRole
+from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.audit_file import AuditSettings
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
@@ -30,18 +30,8 @@ from rostra.common.rpc.channels import connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.v1.acl_pb2_grpc import add_AclServiceServicer_to_server
-from rostra.v1.acl_replication_pb2_grpc import add_AclReplicationServiceServicer_to_server
-from rostra.v1.catalog_pb2_grpc import add_CatalogServiceServicer_to_server
-from rostra.v1.catalog_stream_pb2_grpc import add_CatalogStreamServiceServicer_to_server
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
-from rostra.v1.console_pb2_grpc import add_ConsoleServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
-from rostra.v1.keys_pb2_grpc import add_KeyValueServiceServicer_to_server
-from rostra.v1.queries_pb2_grpc import add_QueryServiceServicer_to_server
-from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_server
-from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
-from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 
 from .fake_consensus_servicer import IDENTITY, FakeConsensus
 from .fake_gossip_servicer import FakeGossip
@@ -73,30 +63,11 @@ class World:
 
     def start(self, channel: aio.Channel, *, observer: bool = False) -> None:
         consensus, gossip = ConsensusClient(channel), GossipClient(channel)
-        self.role = CatalogRole(
-            IDENTITY,
-            consensus,
-            gossip,
-            observer=observer,
-            hold_s=HOLD_S,
-            access=self.access_settings,
-            audit=self.audit_settings,
-            rng=random.Random(1),
-        )
+        settings = CatalogSettings(observer=observer, hold_s=HOLD_S, access=self.access_settings, audit=self.audit_settings)
+        self.role = CatalogRole(IDENTITY, consensus, gossip, settings, rng=random.Random(1))
         if isinstance(channel, InProcessChannel):
             self.role.reads._consensus.read_index_at_once = self.consensus.read_index_at_once
-        self.handlers.add(add_CatalogServiceServicer_to_server, self.role.servicer)
-        self.handlers.add(add_CatalogStreamServiceServicer_to_server, self.role.stream_servicer)
-        self.handlers.add(add_SnapshotServiceServicer_to_server, self.role.snapshot_servicer)
-        self.handlers.add(add_KeyValueServiceServicer_to_server, self.role.keys_servicer)
-        self.handlers.add(add_SessionServiceServicer_to_server, self.role.sessions_servicer)
-        self.handlers.add(add_RegistrationServiceServicer_to_server, self.role.registration_servicer)
-        self.handlers.add(add_ConsoleServiceServicer_to_server, self.role.console_servicer)
-        self.handlers.add(add_QueryServiceServicer_to_server, self.role.queries_servicer)
-        if self.role.acl_servicer is not None:
-            self.handlers.add(add_AclServiceServicer_to_server, self.role.acl_servicer)
-        if self.role.replication_servicer is not None:
-            self.handlers.add(add_AclReplicationServiceServicer_to_server, self.role.replication_servicer)
+        self.role.add_servicers(self.handlers)
         self.access = AccessClient(channel)
         self.channel = channel
         self.client = CatalogClient(channel)

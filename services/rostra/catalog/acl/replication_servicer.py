@@ -11,9 +11,9 @@ from grpc import aio
 from rostra.catalog.acl.copies import COPIED
 from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
-from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AccessKind, Replication, Token
 from rostra.common.model.consistency import Consistency
@@ -34,15 +34,11 @@ Sent = dict[AccessKind, dict[str, int]]
 """The modify index of each record that a stream has sent, by kind and key. After a restore, all records have another one."""
 
 
-class AclReplicationServicer(acl_replication_pb2_grpc.AclReplicationServiceServicer):
+class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationServiceServicer):
     """Serves AclReplicationService. Without ``replica``, this datacenter copies nothing."""
 
-    def __init__(self, parts: CatalogParts, leader: LeaderChannel, replica: AccessReplica | None) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._leader = leader
+    def __init__(self, parts: CatalogParts, replica: AccessReplica | None) -> None:
+        super().__init__(parts)
         self._replica = replica
 
     @stream_in_any_datacenter(acl_replication_pb2_grpc.AclReplicationServiceStub)
@@ -89,11 +85,11 @@ class AclReplicationServicer(acl_replication_pb2_grpc.AclReplicationServiceServi
 
     @property
     def _index(self) -> int:
-        return self._driver.state.topics.of(ACCESS_TOPIC)
+        return self._state.topics.of(ACCESS_TOPIC)
 
     async def _changes(self, sent: Sent) -> AsyncIterator[acl_replication_pb2.WatchAclRecordsResponse]:
         """What is not as ``sent`` has it, in messages of the size of a page. Updates ``sent``."""
-        tables = self._driver.state.store.access
+        tables = self._state.store.access
         captured = [(kind, tables.by_kind[kind].capture()) for kind in sent]  # before the first await, so that they belong together
         message, size = acl_replication_pb2.WatchAclRecordsResponse(), 0
         for kind, records in captured:

@@ -27,9 +27,9 @@ from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.access_reads import ResolvedToken, find_record, resolve, shown, without_secrets
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.datacenters import in_any_datacenter
-from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
@@ -73,7 +73,7 @@ NOT_FOUND: Final = "ACL not found"
 _TOPICS: Final[Sequence[Topic]] = (ACCESS_TOPIC,)
 
 
-class AclServicer(acl_pb2_grpc.AclServiceServicer):
+class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     """Serves AclService. ``clock_ns`` returns nanoseconds since 1970."""
 
     def __init__(
@@ -81,20 +81,13 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
         parts: CatalogParts,
         settings: AccessSettings,
         access_leader: AccessLeader,
-        leader: LeaderChannel,
         clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
-        self.datacenters = parts.datacenters
+        super().__init__(parts)
         self.primary = PrimaryWrites(parts, settings.replica)
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = parts.writes
         self._settings = settings
         self._access_leader = access_leader
-        self._leader = leader
         self._clock_ns = clock_ns
-        self._access = parts.access
-        self._audit = parts.audit
         from rostra.catalog.acl.logins.service import Logins  # its libraries take 9 MB, which only servers with access control need
 
         self._logins = Logins(
@@ -132,7 +125,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
             token=token_to_proto(replace(found.token, secret_id="")),
             policies=[policy_to_proto(policy) for policy in found.policies],
             roles=[role_to_proto(role) for role in found.roles],
-            index=self._driver.state.topics.of(ACCESS_TOPIC),
+            index=self._state.topics.of(ACCESS_TOPIC),
         )
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
@@ -221,7 +214,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
 
     @property
     def _tables(self) -> AccessTables:
-        return self._driver.state.store.access
+        return self._state.store.access
 
     async def _require(self, level: Level, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
         """Returns who the request acts for. Raises ``PermissionDenied`` if it lacks the right on access control."""
@@ -235,9 +228,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
     async def _wait(self, options: common_pb2.ReadOptions, header: common_pb2.RequestHeader) -> tuple[common_pb2.ReadMeta, Caller]:
         """Waits until the state is fresh, and for a blocking query until access control has changed. The caller needs acl:read."""
         await self._require(Level.READ, header, consistency_from_proto(options.consistency))
-        meta = await self._reads.wait_for_change(
-            options, timeout_s(header), lambda: _TOPICS, lambda: self._driver.state.topics.of(ACCESS_TOPIC)
-        )
+        meta = await self._reads.wait_for_change(options, timeout_s(header), lambda: _TOPICS, lambda: self._state.topics.of(ACCESS_TOPIC))
         return meta, await self._require(Level.READ, header, Consistency.STALE)
 
     async def _check(self, record: AccessRecord) -> Sequence[str]:
@@ -262,7 +253,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
                 if not is_repeated:
                     await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
                     await self._access_leader.bootstrap(wish, header.request_id)
-                made = made_token(self._driver.state.store, wish, self._clock_ns() - REPEAT_NS if is_repeated else 0)
+                made = made_token(self._state.store, wish, self._clock_ns() - REPEAT_NS if is_repeated else 0)
                 recording.outcome = CommandOutcome(made.create_index)
             return token_to_proto(shown(self._tables, made))
 
@@ -272,7 +263,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
             return token
 
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
-        if header.request_id in self._driver.state.results:  # a leader of version 0.2 would return any token that this ID has made
+        if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has made
             return await answer(is_repeated=True)
         return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header) or HOLD_S)
 
@@ -281,7 +272,7 @@ class AclServicer(acl_pb2_grpc.AclServiceServicer):
 
     async def _propose(self, command: AccessCommand, header: common_pb2.RequestHeader) -> int:
         with self._audit.record(command, header.request_id) as recording:
-            index = await self._writes.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
+            index = await self._commands.write(command, request_id=header.request_id, timeout_s=timeout_s(header))
             recording.outcome = CommandOutcome(index)
         return index
 

@@ -14,7 +14,8 @@ from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.datacenters import stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.proto import consistency_from_proto
 from rostra.errors import BadRequest
@@ -24,17 +25,13 @@ from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
 CHUNK_BYTES: Final = 128 * 1024
 
 
-class SnapshotServicer(snapshot_pb2_grpc.SnapshotServiceServicer):
+class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
     """Serves SnapshotService. If the client cancels a stream, the backup or restore ends."""
 
     def __init__(self, parts: CatalogParts) -> None:
+        super().__init__(parts)
         self._identity = parts.identity
-        self.datacenters = parts.datacenters
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._leadership = parts.leadership
         self._restoring = RestoreUpload(parts.writes.write)
-        self._audit = parts.audit
 
     @stream_in_any_datacenter(SnapshotServiceStub)
     async def SaveSnapshot(
@@ -45,7 +42,7 @@ class SnapshotServicer(snapshot_pb2_grpc.SnapshotServiceServicer):
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
         from rostra.catalog.backup.backup import Backup  # only a backup pays for it
 
-        backup = Backup(self._driver.state, self._driver.cluster_id, self._identity.datacenter)
+        backup = Backup(self._state, self._driver.cluster_id, self._identity.datacenter)
         contact = self._leadership.contact(backup.index)
         yield snapshot_pb2.SaveSnapshotResponse(
             description=snapshot_pb2.SnapshotDescription(

@@ -6,5 +6,4 @@
 ``missing_nodes``     has gossip look for the nodes that it does not show alive; ``absences`` says when they count as failed, pure
 ``succession``        hands over the leadership while gossip does not answer
 ``autopilot``         keeps the Raft members equal to the servers in gossip; with ``server_health``
-``autopilot_client``  asks the leader for the state of the servers
 """

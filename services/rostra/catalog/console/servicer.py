@@ -32,11 +32,11 @@ from rostra.catalog.console.overview import Problems, well_since_ms
 from rostra.catalog.console.rows import NodeRow
 from rostra.catalog.console.scans import has_too_many_keys, instances, search
 from rostra.catalog.console.window import R, Selected, Selection, row_limit
-from rostra.catalog.core.state import CatalogState
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import lists_key, sees_node
 from rostra.common.access.caller import Caller
@@ -60,14 +60,11 @@ MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 MAX_TAGS: Final = 100
 
 
-class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
+class ConsoleServicer(Servicer, console_pb2_grpc.ConsoleServiceServicer):
     """Serves ConsoleService. ``members`` returns the members of the LAN pool by name, for the versions of their agents."""
 
     def __init__(self, parts: CatalogParts, members: Callable[[], Mapping[str, Member]]) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
+        super().__init__(parts)
         self._kept = KeptRows(lambda: self._state, members)
 
     def sweep(self, now: float) -> None:
@@ -211,10 +208,6 @@ class ConsoleServicer(console_pb2_grpc.ConsoleServiceServicer):
         async for _ in in_slices(changes.scan(), await begin_request()):
             pass
         return changes.answer()
-
-    @property
-    def _state(self) -> CatalogState:
-        return self._driver.state
 
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Sequence[Topic]

@@ -5,17 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, TypeVar
 
-from rostra.catalog.cluster.autopilot_client import AutopilotClient
+from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
-from rostra.catalog.core.state import CatalogState
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.serving.agreement import ServerAgreement
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.audit_log import Recording
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
-from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
 from rostra.common.access.caller import Caller
@@ -43,6 +42,7 @@ from rostra.common.model.proto import (
     summary_to_proto,
 )
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
+from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.hold_time import HOLD_S
@@ -55,6 +55,7 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 MAX_ANSWER_BYTES: Final = (1 << 20) - 1024
 """A message has at most 1 MiB. Clients that need more use CatalogStreamService.Watch."""
 
+ASK_LEADER_S: Final = 2.0
 MAX_MEMBER_CHARACTERS: Final = 1024
 _OF_KEYS: Final = {
     GossipOperation.INSTALL_KEY: Change("install", "gossip key"),
@@ -65,28 +66,17 @@ _OF_KEYS: Final = {
 Record = TypeVar("Record")
 
 
-class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
+class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     """Serves CatalogService."""
 
     def __init__(
-        self,
-        parts: CatalogParts,
-        autopilot: AutopilotClient,
-        consensus: ConsensusClient,
-        gossip: GossipClient,
-        agreement: ServerAgreement | None = None,
+        self, parts: CatalogParts, autopilot: Autopilot, consensus: ConsensusClient, gossip: GossipClient, agreement: ServerAgreement | None
     ) -> None:
+        super().__init__(parts)
         self._agreement = agreement
-        self._leadership = parts.leadership
-        self.datacenters = parts.datacenters
         self._consensus = consensus
         self._gossip = gossip
         self._autopilot = autopilot
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = ClientWrites(parts)
-        self._audit = parts.audit
         self._schemas = schemas_of(parts.datacenters.own)
 
     @in_any_datacenter(CatalogServiceStub)
@@ -109,7 +99,9 @@ class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
     @in_any_datacenter(CatalogServiceStub)
     async def GetAutopilot(self, request: catalog_pb2.GetAutopilotRequest, context: Any) -> catalog_pb2.GetAutopilotResponse:
         (await self._reads.caller(request.header)).require(Resource.OPERATOR, Level.READ)
-        return autopilot_state_to_proto(await self._autopilot.state())
+        if self._leader.is_here:  # only the leader knows the state of the servers
+            return autopilot_state_to_proto(await self._autopilot.state())
+        return autopilot_state_to_proto(await CatalogClient(await self._leader.get()).get_autopilot(ASK_LEADER_S))
 
     @in_any_datacenter(CatalogServiceStub)
     async def SetAutopilot(self, request: catalog_pb2.SetAutopilotRequest, context: Any) -> catalog_pb2.SetAutopilotResponse:
@@ -276,10 +268,6 @@ class CatalogServicer(catalog_pb2_grpc.CatalogServiceServicer):
             found = queries.checks_of_node(store, name) if node is not None and queries.has_meta(node, request.node_meta) else []
         checks = await _messages(found, check_to_proto, lambda check: sees_check(caller, check), wanted)
         return catalog_pb2.ListChecksResponse(checks=checks, meta=meta)
-
-    @property
-    def _state(self) -> CatalogState:
-        return self._driver.state
 
     async def _read(
         self, header: common_pb2.RequestHeader, options: common_pb2.ReadOptions, topics: Callable[[], Sequence[Topic]]

@@ -12,9 +12,9 @@ from rostra.catalog.serving.command_rights import find_refusals
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.serving.transaction_reads import visible_result, without_clues
-from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
@@ -41,17 +41,11 @@ KEPT_BYTES: Final = 4096
 """Longer answers are not kept."""
 
 
-class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
+class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     """Serves KeyValueService."""
 
     def __init__(self, parts: CatalogParts) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = ClientWrites(parts)
-        self._audit = parts.audit
-        self._commands = parts.writes
+        super().__init__(parts)
         self._kept: dict[tuple[bytes, Consistency], tuple[KeyValue | None, tuple[int, bool, int], keys_pb2.GetKeysResponse]] = {}
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
@@ -67,7 +61,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         caller = await self._access.caller()
         results: list[keys_pb2.KeyResult] = []
         size = newest = 0
-        for key, found in zip(request.keys, get_keys(self._driver.state, request.keys), strict=True):
+        for key, found in zip(request.keys, get_keys(self._state, request.keys), strict=True):
             if not sees_key(caller, key):
                 results.append(keys_pb2.KeyResult(refusal=caller.refusal(Resource.KEY, Level.READ, rule_name(key))))
                 continue
@@ -85,7 +79,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
 
     def _get_one(self, key: bytes, consistency: Consistency) -> keys_pb2.GetKeysResponse:
         """The answer with one key. Some keys are read all the time, so an answer is kept and given again while it is true."""
-        (found,) = get_keys(self._driver.state, (key,))
+        (found,) = get_keys(self._state, (key,))
         contact = self._reads.contact_after_wait(consistency)
         told = (found.index, contact.known_leader, contact.last_contact_ms)
         kept = self._kept.get((key, consistency))
@@ -108,7 +102,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         caller = await self._access.caller()
         self._check_list(caller, request.prefix)
         found = list_keys(
-            self._driver.state,
+            self._state,
             request.prefix,
             names_only=request.names_only,
             separator=request.separator,
@@ -168,7 +162,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         transaction = without_clues(transaction, caller)
         if only_reads:
             await self._reads.wait(consistency, timeout_s(header))
-            state = self._driver.state
+            state = self._state
             index, result = state.applied_index, read_transaction(state, transaction)
         else:
             with self._audit.record(transaction, header.request_id) as recording:
@@ -189,8 +183,8 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         if (refusal := self._refusal("StreamTransaction", transaction, caller, request.header)) is not None:
             yield keys_pb2.StreamTransactionResponse(result=refusal)
             return
-        index, is_empty = self._driver.state.applied_index, True
-        for number, part in enumerate(read_transaction_in_parts(self._driver.state, without_clues(transaction, caller))):
+        index, is_empty = self._state.applied_index, True
+        for number, part in enumerate(read_transaction_in_parts(self._state, without_clues(transaction, caller))):
             if number and time_slice.is_over():
                 await time_slice.next()
             visible = visible_result(part, caller)
@@ -204,7 +198,7 @@ class KeyValueServicer(keys_pb2_grpc.KeyValueServiceServicer):
         self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader
     ) -> keys_pb2.TransactionResult | None:
         """The result of a transaction for which the caller lacks a right, which is counted and recorded; else None."""
-        state = self._driver.state
+        state = self._state
         refusals = find_refusals(transaction, caller, state.store, is_repeated=state.results.repeats(header.request_id, transaction))
         if not refusals:
             return None

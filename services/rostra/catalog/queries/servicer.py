@@ -13,8 +13,8 @@ from rostra.catalog.queries.execution import QueryExecution
 from rostra.catalog.serving.access_reads import HIDDEN
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
-from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
@@ -32,15 +32,11 @@ ANSWER_INDEX = 1
 """The index of an executed query, as in Consul. It never grows, so nobody can wait for a change."""
 
 
-class QueryServicer(queries_pb2_grpc.QueryServiceServicer):
+class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
     """Serves QueryService."""
 
     def __init__(self, parts: CatalogParts, rng: random.Random) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = ClientWrites(parts)
+        super().__init__(parts)
         self._execution = QueryExecution(parts, rng)
 
     @in_any_datacenter(QueryServiceStub)
@@ -68,10 +64,10 @@ class QueryServicer(queries_pb2_grpc.QueryServiceServicer):
             check_query_id(request.id)
 
         def index() -> int:
-            return max(1, self._driver.state.topics.of(QUERIES_TOPIC))
+            return max(1, self._state.topics.of(QUERIES_TOPIC))
 
         meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: (QUERIES_TOPIC,), index)
-        caller, queries = await self._access.caller(), self._driver.state.store.queries
+        caller, queries = await self._access.caller(), self._state.store.queries
         if request.id:
             found = [query for query in (queries.get(fold(request.id)),) if query is not None]
             for query in found:
@@ -104,7 +100,7 @@ class QueryServicer(queries_pb2_grpc.QueryServiceServicer):
 
     def _select(self, name_or_id: str) -> PreparedQuery:
         """The query with that ID, or the one for that name with its template filled in. Raises ``NotFound``."""
-        queries = self._driver.state.store.queries
+        queries = self._state.store.queries
         query = queries.get(fold(name_or_id))
         if query is not None:
             if query.is_template:

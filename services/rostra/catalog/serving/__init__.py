@@ -1,6 +1,6 @@
 """What all servicers of the catalog share.
 
-``parts``           the objects that a servicer gets
+``parts``           the objects that a servicer gets; ``servicer`` is the base class that holds them
 ``access_control``  finds who a request acts for; ``access_reads`` resolves tokens, pure
 ``token_topics``    publishes what tokens may do
 ``read_service``    waits until the state is fresh and, for a blocking query, for a change

@@ -11,6 +11,7 @@ from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.serving.access_control import AccessControl
 from rostra.catalog.serving.audit_log import AuditLog
 from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.token_topics import TokenTopics
 from rostra.common.model.identity import Identity
 
@@ -27,4 +28,5 @@ class CatalogParts(Struct, frozen=True, kw_only=True):
     reads: ReadRounds
     writes: CommandWriter
     leadership: LeadershipWatch
+    leader: LeaderChannel
     datacenters: DatacenterRouter

@@ -14,10 +14,9 @@ from msgspec.structs import replace
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.key_reads import list_sessions
-from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
-from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.common.access.levels import Level, Resource
@@ -44,19 +43,13 @@ STOP_S: Final = 1.0
 """How long a stopping catalog waits until the locks of elections are given back."""
 
 
-class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
+class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     """Serves SessionService. ``min_ttl_s`` is the shortest time to live that is accepted."""
 
-    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, leader: LeaderChannel, *, min_ttl_s: float) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = ClientWrites(parts)
-        self._commands = parts.writes
+    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, *, min_ttl_s: float) -> None:
+        super().__init__(parts)
         self._node = parts.identity.name
         self._expiry = expiry
-        self._leader = leader
         self._min_ttl_s = min_ttl_s
         self._candidates: set[Candidate] = set()
         self._endings: set[asyncio.Task[None]] = set()
@@ -93,8 +86,8 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def ListSessions(self, request: sessions_pb2.ListSessionsRequest, context: Any) -> sessions_pb2.ListSessionsResponse:
         def find() -> tuple[int, Sequence[Session]]:
-            found = list_sessions(self._driver.state, session_id=request.id, node=request.node)
-            return self._driver.state.topics.of(SESSIONS_TOPIC), found
+            found = list_sessions(self._state, session_id=request.id, node=request.node)
+            return self._state.topics.of(SESSIONS_TOPIC), found
 
         topics: Sequence[Topic] = (SESSIONS_TOPIC,)
         meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: topics, lambda: find()[0])
@@ -156,7 +149,7 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
             while True:
                 caller = await self._access.caller()
                 for command in commands:
-                    check_command(command, caller, self._driver.state.store)
+                    check_command(command, caller, self._state.store)
                 await self._driver.publications.changed((ACCESS_TOPIC,))
         except RostraError as error:
             candidate.leave(error)

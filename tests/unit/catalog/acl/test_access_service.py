@@ -216,7 +216,7 @@ async def test_a_server_that_does_not_lead_passes_the_bootstrap_on(
 ) -> None:
     follower = World(settings)
     follower.start(InProcessChannel(follower.handlers, verify=True))
-    monkeypatch.setattr(follower.role._leader, "_connect", lambda address, datacenter: InProcessChannel(world.handlers, verify=True))
+    monkeypatch.setattr(follower.role._parts.leader, "_connect", lambda address, datacenter: InProcessChannel(world.handlers, verify=True))
     await follower.until(lambda: follower.role.ready)
     follower.consensus.lead(1, here=False)
     made = await follower.access.bootstrap()

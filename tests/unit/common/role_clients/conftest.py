@@ -13,7 +13,7 @@ import pytest
 from grpc import aio
 
 from rostra.agent.process import Role
-from rostra.catalog.role import CatalogRole
+from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
@@ -39,8 +39,6 @@ from rostra.gossip.swim.timing import DEV
 from rostra.local.role import LocalRole, LocalSettings
 from rostra.v1 import (
     agent_pb2_grpc,
-    catalog_pb2_grpc,
-    catalog_stream_pb2_grpc,
     consensus_pb2_grpc,
     dns_pb2_grpc,
     event_pb2_grpc,
@@ -91,7 +89,7 @@ class World:
         self.consensus = ConsensusClient(channel, IDENTITY)
         if isinstance(channel, InProcessChannel):  # as in an agent with all roles
             self.consensus.near_log = self.consensus_role.consensus
-        self.catalog_role = CatalogRole(IDENTITY, self.consensus, self.gossip)
+        self.catalog_role = CatalogRole(IDENTITY, self.consensus, self.gossip, CatalogSettings())
         near = self.catalog_role.writes if isinstance(channel, InProcessChannel) else None
         self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, near=near)
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
@@ -103,8 +101,7 @@ class World:
         self.dns = DnsClient(channel)
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.gossip_role.servicer)
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, self.consensus_role.servicer)
-        handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, self.catalog_role.servicer)
-        handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, self.catalog_role.stream_servicer)
+        self.catalog_role.add_servicers(handlers)
         handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, self.local_role.servicer)
         handlers.add(event_pb2_grpc.add_EventServiceServicer_to_server, self.local_role.event_servicer)
         handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, self.dns_role.servicer)

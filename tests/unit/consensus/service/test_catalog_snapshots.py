@@ -8,7 +8,7 @@ import random
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
-from rostra.catalog.role import CatalogRole
+from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.catalog import CatalogClient
@@ -19,7 +19,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
-from rostra.v1 import catalog_pb2_grpc, consensus_pb2_grpc
+from rostra.v1 import consensus_pb2_grpc
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 THRESHOLD, TRAILING = 20, 5
@@ -36,10 +36,10 @@ class Node1:
             DEVELOPMENT_TIMING, folder, snapshot_threshold=THRESHOLD, snapshot_interval_s=0.05, trailing_logs=TRAILING
         )
         self.consensus = ConsensusRole(IDENTITY, settings, gossip, PlainConnector(), random.Random(1))
-        self.catalog = CatalogRole(IDENTITY, ConsensusClient(channel, IDENTITY), gossip)
+        self.catalog = CatalogRole(IDENTITY, ConsensusClient(channel, IDENTITY), gossip, CatalogSettings())
         self.client = CatalogClient(channel)
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, self.consensus.servicer)
-        handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, self.catalog.servicer)
+        self.catalog.add_servicers(handlers)
 
     @property
     def snapshot_index(self) -> int:
