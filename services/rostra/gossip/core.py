@@ -433,11 +433,6 @@ class Core:
         self._forward_events(now)
         return key
 
-    def respond(self, key: QueryKey, payload: bytes, now: float) -> None:
-        """Responds to a ``QueryReceived``."""
-        self.serf.respond(key, payload, now)
-        self._forward_events(now)
-
     def _forward_events(self, now: float) -> None:
         """Passes events from memberlist's layer to Serf's layer, and the output of Serf's layer to the driver."""
         for event in self.membership.take_events():

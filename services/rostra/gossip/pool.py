@@ -31,7 +31,7 @@ from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_respons
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryKey, QueryRequest
-from rostra.gossip.serf.query_responses import KeysChanged, QueryReceived
+from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.swim.admission import ANYWHERE, Networks
@@ -119,7 +119,6 @@ class Pool:
         self._running: tuple[Core, Driver] | None = None
         self._changes: Feed[MemberChange] = Feed()
         self._user_events: Feed[UserEvent] = Feed()
-        self._queries_received: Feed[QueryReceived] = Feed()
         self._exchanges: dict[int, asyncio.Future[str]] = {}
         self._asked: dict[QueryKey, QueryRun] = {}
         self._left = asyncio.Event()
@@ -234,10 +233,6 @@ class Pool:
     def watch_user_events(self) -> FeedSubscription[UserEvent]:
         return self._user_events.subscribe()
 
-    def watch_queries(self) -> FeedSubscription[QueryReceived]:
-        """Subscribes to queries, from other members and from this one, that an application may ``respond`` to."""
-        return self._queries_received.subscribe()
-
     def coordinate(self) -> Coordinate:
         """This member's own coordinate."""
         return self._core.coordinates.coordinate
@@ -304,10 +299,6 @@ class Pool:
         key = self._driver.command(lambda now: self._core.ask(request, now))
         run = self._asked[key] = QueryRun()
         return run
-
-    def respond(self, key: QueryKey, payload: bytes) -> None:
-        """Responds to a received query. Each query takes one response."""
-        self._driver.command(lambda now: self._core.respond(key, payload, now))
 
     async def change_keys(self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0) -> KeyringResult:
         """Installs, uses or removes a key on every member, including this one."""
@@ -408,8 +399,6 @@ class Pool:
                 case UserEvent():
                     self._user_events.publish(event)
                     self._persistence.on_change()
-                case QueryReceived():
-                    self._queries_received.publish(event)
                 case QueryAcked(key=key) | QueryAnswered(key=key):
                     if (run := self._asked.get(key)) is not None:
                         run.put(event)

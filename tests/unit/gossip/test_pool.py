@@ -22,13 +22,14 @@ from rostra.gossip.feed import Feed
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.serf.key_queries import KeyOperation
-from rostra.gossip.serf.queries import QueryAnswered, QueryRequest
+from rostra.gossip.serf.queries import QueryAcked, QueryRequest
 from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.admission import within
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire import msgpack
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
+from rostra.gossip.wire.filters import NodeFilter
 from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Ack, Alive, Err, Ping, encode_message
 from rostra.gossip.wire.packets import decode_packet
@@ -161,13 +162,10 @@ async def test_events_and_queries_reach_the_other_side(pools: Pools) -> None:
         a.user_event("deploy", b"v1")
         event = await anext(events)
         assert (event.name, event.payload) == ("deploy", b"v1")
-    with b.watch_queries() as queries:
-        run = a.query(QueryRequest("load", timeout_s=5.0))
-        received = await anext(queries)
-        b.respond(received.key, b"0.1")
-        answer = await anext(run)
-        assert isinstance(answer, QueryAnswered)
-        assert (answer.responder, answer.payload) == ("b", b"0.1")
+    run = a.query(QueryRequest("load", filters=[NodeFilter(("b",))], wants_acks=True, timeout_s=5.0))
+    ack = await anext(run)
+    assert isinstance(ack, QueryAcked)
+    assert ack.responder == "b"
 
 
 async def test_a_query_ends_when_its_time_is_over(pools: Pools) -> None:

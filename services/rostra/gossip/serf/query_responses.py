@@ -1,18 +1,18 @@
-"""Responds to queries from other members. Acks and responses to internal queries are sent automatically; an application responds to the
-others (gossip-wire sections 12.6 and 12.7)."""
+"""Responds to queries from other members. Serf's internal queries get a response. Those of applications get only an ack, because an agent
+has no handlers for them (gossip-wire sections 12.6 and 12.7)."""
 
 from __future__ import annotations
 
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
 from rostra.common.model.members import MemberStatus
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import BadRequest
 from rostra.gossip.serf.expressions import compile_expression
 from rostra.gossip.serf.key_queries import KeyOperation, apply_key_request
 from rostra.gossip.serf.members import SerfMembers
-from rostra.gossip.serf.queries import RESPONSE_BYTES, QueryKey
+from rostra.gossip.serf.queries import RESPONSE_BYTES
 from rostra.gossip.swim.membership import Membership, NodeState
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import Reason, WireError
@@ -33,28 +33,11 @@ from rostra.gossip.wire.versions import RELAY_PMAX
 
 CONFLICT_QUERY: Final = "_serf_conflict"
 
-_INTERNAL: Final = "_serf_"
-_WAITING_MAX: Final = 1024
-_ANSWER_TIME_MAX_S: Final = 3600.0
-
-
-class QueryReceived(Struct, frozen=True):
-    """A query for an application. It may respond once, with ``respond`` and ``key``, before ``deadline``."""
-
-    key: QueryKey
-    name: str
-    payload: bytes
-    source_node: str
-    deadline: float
-
 
 class KeysChanged(Struct, frozen=True):
     """The keyring has changed. ``keys``: primary first."""
 
     keys: tuple[bytes, ...]
-
-
-AnswerEvent: TypeAlias = QueryReceived | KeysChanged
 
 
 class DirectMessage(NamedTuple):
@@ -72,14 +55,13 @@ class QueryResponder:
         self._members = members
         self._keyring = keyring
         self._name = membership.local.name
-        self._waiting: dict[QueryKey, tuple[Query, float]] = {}
         self._direct: list[DirectMessage] = []
 
     def take_direct_messages(self) -> list[DirectMessage]:
         direct, self._direct = self._direct, []
         return direct
 
-    def on_query(self, query: Query, now: float) -> list[AnswerEvent]:
+    def on_query(self, query: Query) -> list[KeysChanged]:
         """Handles a new query."""
         if not Address(query.ip, query.port).is_usable:
             raise WireError(Reason.BAD_ADDRESS, "query")
@@ -87,27 +69,7 @@ class QueryResponder:
             return []
         if query.flags & QueryFlag.ACK:
             self._reply(query, QueryFlag.ACK, b"")
-        if query.name.startswith(_INTERNAL):
-            return self._on_internal(query)
-        deadline = now + min(max(query.timeout_ns / 1e9, 0.0), _ANSWER_TIME_MAX_S)
-        for key in [key for key, (_, until) in self._waiting.items() if until <= now]:
-            del self._waiting[key]
-        if len(self._waiting) >= _WAITING_MAX:
-            raise WireError(Reason.QUEUE_FULL, "unanswered queries")
-        key = (query.ltime, query.query_id)
-        self._waiting[key] = (query, deadline)
-        return [QueryReceived(key, query.name, query.payload, query.source_node, deadline)]
-
-    def respond(self, key: QueryKey, payload: bytes, now: float) -> None:
-        """Responds to a ``QueryReceived``, once and before its deadline."""
-        query, deadline = self._waiting.get(key, (None, 0.0))
-        if query is None or deadline <= now:
-            raise NotFound("the query was already answered or has timed out")
-        try:
-            self._reply(query, 0, payload)
-        except WireError as error:
-            raise BadRequest(f"the query cannot be answered: {error}", field="payload") from None
-        del self._waiting[key]
+        return self._respond(query)
 
     def _matches_filter(self, data: bytes) -> bool:
         try:
@@ -121,13 +83,13 @@ class QueryResponder:
         except (WireError, BadRequest):  # a filter that cannot be evaluated does not match
             return False
 
-    def _on_internal(self, query: Query) -> list[AnswerEvent]:
+    def _respond(self, query: Query) -> list[KeysChanged]:
         if query.name == CONFLICT_QUERY:
             self._on_conflict(query)
             return []
         try:
             operation = KeyOperation(query.name)
-        except ValueError:  # a ping, which needs only the ack, or an operation of a later version
+        except ValueError:  # a ping, which needs only the ack, a query of an application, or an operation of a later version
             return []
         request = decode_query_payload(query.payload)
         if not isinstance(request, KeyRequest):

@@ -26,7 +26,7 @@ from rostra.gossip.serf.queries import (
     QueryRequest,
     default_timeout_s,
 )
-from rostra.gossip.serf.query_responses import CONFLICT_QUERY, DirectMessage, KeysChanged, QueryReceived, QueryResponder
+from rostra.gossip.serf.query_responses import CONFLICT_QUERY, DirectMessage, KeysChanged, QueryResponder
 from rostra.gossip.swim.dissemination import SerfQueues
 from rostra.gossip.swim.membership import (
     Membership,
@@ -71,9 +71,7 @@ class NameLost(Struct, frozen=True):
     responses: int
 
 
-SerfEvent: TypeAlias = (
-    MemberChange | UserEvent | QueryEvent | QueryReceived | KeysChanged | NameLost | NodeSuspected | Refuted | NameClaimed
-)
+SerfEvent: TypeAlias = MemberChange | UserEvent | QueryEvent | KeysChanged | NameLost | NodeSuspected | Refuted | NameClaimed
 
 
 class SerfLayer:
@@ -155,7 +153,7 @@ class SerfLayer:
             case UserEvent() as event:
                 self._on_user_event(event, payload)
             case Query() as query:
-                self._on_query(query, payload, now)
+                self._on_query(query, payload)
             case QueryResponse() as response:
                 self._on_response(response)
             case Relay() as relay:
@@ -219,12 +217,12 @@ class SerfLayer:
 
     # Queries
 
-    def _on_query(self, query: Query, payload: bytes, now: float) -> None:
+    def _on_query(self, query: Query, payload: bytes) -> None:
         if not self.queries.receive(query):
             return
         if not query.flags & QueryFlag.NO_BROADCAST:
             self._queues.queries.add(encode_message(User(payload=payload)))
-        self._events += self._responder.on_query(query, now)
+        self._events += self._responder.on_query(query)
 
     def _on_response(self, response: QueryResponse) -> None:
         if self.members.member(response.responder) is None:
@@ -250,12 +248,8 @@ class SerfLayer:
     def ask(self, request: QueryRequest, now: float) -> QueryKey:
         default_s = default_timeout_s(self._timing.gossip_interval_s, self._timing.query_timeout_mult, self.members.alive_count)
         query = self.queries.ask(request, self._membership.local.address, self._name, request.timeout_s or default_s, now)
-        self._on_query(query, encode_serf(query), now)
+        self._on_query(query, encode_serf(query))
         return query.ltime, query.query_id
-
-    def respond(self, key: QueryKey, payload: bytes, now: float) -> None:
-        """Responds to a received query, once and before its deadline."""
-        self._responder.respond(key, payload, now)
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:
         if len(name.encode()) + len(payload) > USER_EVENT_BYTES:

@@ -7,10 +7,10 @@ from collections import Counter
 
 import pytest
 
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import BadRequest
 from rostra.gossip.serf.events import UserEvents
 from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryClosed, QueryRequest, default_timeout_s
-from rostra.gossip.serf.query_responses import KeysChanged, QueryReceived
+from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.ring import BYTES_MAX, RING_SLOTS
 from rostra.gossip.serf.serf import NameLost, SerfEvent, SerfLayer
 from rostra.gossip.swim.awareness import Awareness
@@ -99,28 +99,12 @@ def bench() -> Bench:
 
 
 class TestAnswering:
-    def test_a_query_is_delivered_and_passed_on_once(self, bench: Bench) -> None:
-        assert bench.hear(query()) == [QueryReceived((5, 99), "load", b"please", "asker", 12.0)]
+    def test_a_query_of_an_application_is_passed_on_once_and_not_answered(self, bench: Bench) -> None:
+        assert bench.hear(query()) == []
         assert len(bench.queues.queries) == 1
         assert bench.hear(query()) == []
         assert len(bench.queues.queries) == 1
         assert bench.sent() == []
-
-    def test_an_answer_goes_to_the_asker_once_and_in_time(self, bench: Bench) -> None:
-        bench.hear(query())
-        bench.respond((5, 99), b"0.4", 11.0)
-        assert bench.sent() == [(ASKER, QueryResponse(ltime=5, query_id=99, responder="me", flags=0, payload=b"0.4"))]
-        with pytest.raises(NotFound):
-            bench.respond((5, 99), b"0.5", 11.0)
-        bench.hear(query(query_id=100))
-        with pytest.raises(NotFound):
-            bench.respond((5, 100), b"late", 12.0)
-
-    def test_an_answer_beyond_the_limit_is_the_applications_fault(self, bench: Bench) -> None:
-        bench.hear(query())
-        with pytest.raises(BadRequest):
-            bench.respond((5, 99), bytes(1024), 11.0)
-        bench.respond((5, 99), bytes(900), 11.0)
 
     def test_an_ack_is_sent_at_once_where_it_is_wanted(self, bench: Bench) -> None:
         bench.hear(query(flags=QueryFlag.ACK))
@@ -135,7 +119,8 @@ class TestAnswering:
         bench.restore_clocks(1, 1, 5)
         with pytest.raises(WireError, match=Reason.STALE):
             bench.hear(query(ltime=4))
-        assert bench.hear(query(ltime=5)) != []
+        bench.hear(query(ltime=5, flags=QueryFlag.ACK))
+        assert bench.sent()
 
     def test_a_query_may_ask_not_to_be_passed_on(self, bench: Bench) -> None:
         bench.hear(query(flags=QueryFlag.NO_BROADCAST))
@@ -155,14 +140,14 @@ class TestAnswering:
         ],
     )
     def test_filters_all_have_to_match(self, bench: Bench, filters: list[NodeFilter | TagFilter], is_meant: bool) -> None:
-        events = bench.hear(query(filters=encode_filters(filters), flags=QueryFlag.ACK))
-        assert bool(events) is is_meant
+        bench.hear(query(filters=encode_filters(filters), flags=QueryFlag.ACK))
         assert bool(bench.sent()) is is_meant
         assert len(bench.queues.queries) == 1  # passed on either way
 
     @pytest.mark.parametrize("data", [b"", b"\x07\x80", b"\x00\xc1", b"\x01\x90"])
     def test_an_unknown_filter_means_nobody(self, bench: Bench, data: bytes) -> None:
-        assert bench.hear(query(filters=(data,))) == []
+        bench.hear(query(filters=(data,), flags=QueryFlag.ACK))
+        assert bench.sent() == []
 
     def test_answers_go_through_relays_too(self, bench: Bench) -> None:
         bench.hear(query(flags=QueryFlag.ACK, relay_factor=2))
@@ -195,19 +180,10 @@ class TestAnswering:
                 bench.hear(Relay(ip=ip, port=port, node="", message=message))
         assert bench.take_direct_messages() == []
 
-    def test_unanswered_queries_are_bounded(self, bench: Bench) -> None:
-        for number in range(1024):  # any number may have one time
-            bench.hear(query(query_id=number))
-        with pytest.raises(WireError) as refusal:
-            bench.hear(query(ltime=20, query_id=5000))
-        assert refusal.value.reason is Reason.QUEUE_FULL
-        bench.hear(query(ltime=21, query_id=5001), now=13.0)
-
 
 class TestAsking:
     def test_each_member_counts_once_and_the_end_comes(self, bench: Bench) -> None:
         key = bench.ask(QueryRequest("load", wants_acks=True, timeout_s=2.0), 10.0)
-        assert [type(event) for event in bench.take_events()] == [QueryReceived]
         ack = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=1)
         answer = QueryResponse(ltime=key[0], query_id=key[1], responder="third", flags=0, payload=b"x")
         assert bench.hear(ack) == [QueryAcked(key, "third")]
