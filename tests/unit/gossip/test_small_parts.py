@@ -17,7 +17,7 @@ from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.swim.admission import same_datacenter, servers_only
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
-from rostra.gossip.swim.timing import DEV, LAN, LOCAL, WAN, Timing
+from rostra.gossip.swim.timing import DEV, LAN, WAN, Timing
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import WireError
 from rostra.gossip.wire.keyring import Keyring, decode_key, encode_key
@@ -143,7 +143,6 @@ class TestTiming:
     def test_the_profiles_are_memberlists(self) -> None:
         assert (LAN.probe_interval_s, LAN.probe_timeout_s, LAN.suspicion_mult, LAN.gossip_interval_s) == (1.0, 0.5, 4, 0.2)
         assert (WAN.probe_interval_s, WAN.probe_timeout_s, WAN.suspicion_mult, WAN.push_pull_interval_s) == (5.0, 3.0, 6, 60.0)
-        assert (LOCAL.probe_timeout_s, LOCAL.indirect_checks, LOCAL.retransmit_mult, LOCAL.suspicion_mult) == (0.2, 1, 2, 3)
         assert (DEV.probe_interval_s, DEV.gossip_interval_s, DEV.suspicion_mult) == (0.1, 0.1, 3)
 
     def test_impossible_values_are_all_named(self) -> None:

@@ -13,7 +13,6 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, TypeAlias
 
-from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.changes import Changes, KeyEffect
 from rostra.catalog.store.effects import Effect
 from rostra.catalog.store.visibility import CATALOG, KEYS, lists_key, sees_node, sees_service, visible_set
@@ -165,25 +164,6 @@ class ChangeList:
 def has_keys(request: console_pb2.ListChangesRequest) -> bool:
     """Whether the request asks for changes of keys too."""
     return request.kind in (CHANGE_KIND_UNSPECIFIED, CHANGE_KIND_KEY) and not (request.service or request.node)
-
-
-def list_changes(
-    state: CatalogState, request: console_pb2.ListChangesRequest, caller: Caller, now_ms: int
-) -> console_pb2.ListChangesResponse:
-    """The answer without ``meta``, in one go."""
-    found = ChangeList(state.changes, request, caller, now_ms)
-    for _ in found.scan():
-        pass
-    return found.answer()
-
-
-def latest_changes(state: CatalogState, caller: Caller, limit: int = 5) -> list[Change]:
-    """The newest rows."""
-    found = ChangeList(state.changes, console_pb2.ListChangesRequest(), caller, 0)
-    for _ in found.scan():
-        if len(found.rows) >= limit:
-            break
-    return found.rows[:limit]
 
 
 def reaches_ms(changes: Changes, *, with_effects: bool = True, with_keys: bool, now_ms: int) -> int:

@@ -119,16 +119,6 @@ class ServiceHistory:
         self._steps = kept if worst is kept[-1] else [*kept, worst]
 
 
-def service_history(
-    state: CatalogState, request: console_pb2.GetServiceHistoryRequest, caller: Caller, now_ms: int
-) -> console_pb2.GetServiceHistoryResponse:
-    """The answer without ``meta``, in one go."""
-    found = ServiceHistory(state, request, caller, now_ms)
-    for _ in found.scan():
-        pass
-    return found.answer()
-
-
 def _step_to_proto(step: Step) -> console_pb2.HistoryStep:
     counts = {state.name.lower(): step.counts[state] for state in State}
     return console_pb2.HistoryStep(time_ms=step.time_ms, instances=console_pb2.StateCounts(**counts))

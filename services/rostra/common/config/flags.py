@@ -13,7 +13,7 @@ from msgspec import Struct
 from rostra.common.config.key import VARIABLE_PREFIX, Key, Kind
 from rostra.common.config.keys import FLAGS, VARIABLES
 from rostra.common.config.raw_values import Diagnostics, did_you_mean
-from rostra.common.config.values import from_text, list_from_text, render, shown
+from rostra.common.config.values import from_text, list_from_text, shown
 
 _OF_KUBERNETES = re.compile(
     r"_SERVICE_(HOST|PORT(_\w+)?)=|_PORT(_\d+_(TCP|UDP|SCTP))?=(tcp|udp|sctp)://|_PORT_\d+_(TCP|UDP|SCTP)_(PROTO|PORT|ADDR)="
@@ -104,13 +104,3 @@ def read_flags(flags: Sequence[Flag], diagnostics: Diagnostics) -> None:
 def values_of(flags: Sequence[Flag], name: str) -> list[str]:
     """Returns the values of a flag that is not a setting, in order."""
     return [flag.text for flag in flags if FLAGS[name] is flag.key]
-
-
-def write_flags(key: Key, value: object) -> list[str]:
-    """Returns the arguments that set ``key`` to this value: the reverse of reading."""
-    name = f"-{key.flags[0]}"
-    if key.kind is Kind.MAP and isinstance(value, dict):
-        return [f"{name}={item}:{text}" for item, text in value.items()]
-    if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS) and isinstance(value, tuple):
-        return [f"{name}={item}" for item in value]
-    return [f"{name}={render(key, value)}"]

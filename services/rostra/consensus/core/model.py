@@ -8,14 +8,9 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Sequence
-from typing import NamedTuple, NewType
+from typing import NamedTuple
 
 import msgspec
-
-LogIndex = NewType("LogIndex", int)
-"""A position in the log, from 1, without gaps. 0 is the position before the first entry."""
-Term = NewType("Term", int)
-"""The number of an election period with at most one leader, from 1. 0 is the time before the first election."""
 
 
 class PeerId(NamedTuple):

@@ -221,11 +221,6 @@ class Core:
         """Whether this server is a follower that answers default reads without asking the leader (``grants``)."""
         return self._held_grant.holds(now)
 
-    def is_removed(self) -> bool:
-        """Whether a committed configuration no longer has this server."""
-        index, configuration = self.history.at(self.commit_index)
-        return index > 0 and self.id not in configuration.by_id and self.id not in self.configuration.by_id
-
     # -- input: time -------------------------------------------------------------------------------------------------
 
     def tick(self, now: float) -> None:

@@ -101,7 +101,6 @@ class Consensus:
         self._last_leadership: object = None
         self._forwarded_at: dict[str, float] = {}
         """When each server last forwarded a proposal here, by node ID."""
-        self.dropped_messages = 0
         self._contradiction = ""
 
     # -- start and stop ----------------------------------------------------------------------------------------------
@@ -237,7 +236,6 @@ class Consensus:
                 break
 
     def _report_contradiction(self, message: Message, text: str) -> None:
-        self.dropped_messages += 1
         if text != self._contradiction:  # a server may repeat it with every heartbeat
             self._contradiction = text
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
@@ -295,7 +293,6 @@ class Consensus:
             return
         self._inbox.extend(later)
         if len(self._inbox) > self._limits.max_inbox:
-            self.dropped_messages += len(self._inbox) - self._limits.max_inbox
             del self._inbox[self._limits.max_inbox :]
         self.wake()
 

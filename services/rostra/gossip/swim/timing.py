@@ -66,16 +66,6 @@ WAN: Final = Timing(
     gossip_to_the_dead_s=60.0,
 )
 
-LOCAL: Final = Timing(
-    stream_timeout_s=1.0,
-    indirect_checks=1,
-    retransmit_mult=2,
-    suspicion_mult=3,
-    push_pull_interval_s=15.0,
-    probe_timeout_s=0.2,
-    gossip_interval_s=0.1,
-    gossip_to_the_dead_s=15.0,
-)
 
 DEV: Final = Timing(
     probe_interval_s=0.1,

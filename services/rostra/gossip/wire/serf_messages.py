@@ -25,7 +25,7 @@ from rostra.gossip.wire.records import (
     uint32,
     uint64,
 )
-from rostra.gossip.wire.work_queue import CooperativeTask, finish, groups
+from rostra.gossip.wire.work_queue import CooperativeTask, groups
 
 
 class SerfType(enum.IntEnum):
@@ -291,13 +291,8 @@ def encode_serf_state(state: SerfState, status_ltimes: Collection[bytes] | None 
     return b"".join([bytes((SerfType.PUSH_PULL,)), counts[0], *parts, *counts[1:], *status_ltimes])
 
 
-def decode_serf_state(data: bytes) -> SerfState:
-    """Decodes Serf's part of a push-pull."""
-    return finish(serf_state_steps(data))
-
-
 def serf_state_steps(data: bytes) -> CooperativeTask[SerfState]:
-    """Like ``decode_serf_state``, in steps. The lists grow with the pool, so they are read entry by entry and have their own limits."""
+    """Decodes Serf's part of a push-pull, in steps. The lists grow with the pool, so they are read entry by entry and have their own limits."""
     if data[:1] != bytes((SerfType.PUSH_PULL,)):
         raise WireError(Reason.UNKNOWN_TYPE, "serf state")
     reader = msgpack.Reader.of(data[1:])

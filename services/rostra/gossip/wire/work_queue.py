@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Generator, Iterator
-from typing import Any, Final, NamedTuple, TypeAlias, TypeVar
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 T = TypeVar("T")
 
@@ -66,16 +66,6 @@ class WorkQueue:
                 spent += self._waiting[0].steps.send(now)
             except StopIteration:
                 self._waiting_bytes -= self._waiting.popleft().size
-
-
-def finish(work: CooperativeTask[T]) -> T:
-    """Runs a task to its end and returns its result, for callers that may block."""
-    try:
-        while True:
-            next(work)
-    except StopIteration as end:
-        value: Any = end.value
-        return value  # type: ignore[no-any-return]
 
 
 def groups(count: int) -> Iterator[int]:

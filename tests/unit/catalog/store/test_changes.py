@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 
 from rostra.catalog.backup.backup import Backup
-from rostra.catalog.console.change_lists import latest_changes, list_changes
-from rostra.catalog.console.history import service_history
+from rostra.catalog.console.change_lists import ChangeList
+from rostra.catalog.console.history import ServiceHistory
 from rostra.catalog.store import changes as rings
 from rostra.catalog.store.standing import State, standing_of
 from rostra.common.access.caller import Caller, unrestricted
@@ -39,7 +39,9 @@ def now_ms(book: Book) -> int:
 
 
 def changes(book: Book, caller: Caller | None = None, **request: Any) -> ListChangesResponse:
-    return list_changes(book.state, ListChangesRequest(**request), caller or unrestricted(), now_ms(book))
+    found = ChangeList(book.state.changes, ListChangesRequest(**request), caller or unrestricted(), now_ms(book))
+    list(found.scan())
+    return found.answer()
 
 
 def rows(book: Book, caller: Caller | None = None, **request: Any) -> list[tuple[Any, ...]]:
@@ -167,7 +169,6 @@ def test_pages_follow_each_other_and_do_not_split_an_entry() -> None:
         before = page.next
         assert len(page.rows) <= 3
     assert seen == list(changes(book).rows)
-    assert latest_changes(book.state, unrestricted(), 3) == seen[:3]
 
 
 def test_like_changes_of_one_entry_are_one_row() -> None:
@@ -235,7 +236,9 @@ def test_a_snapshot_and_a_restore_begin_anew() -> None:
 
 
 def history(book: Book, **request: Any) -> list[tuple[int, dict[str, int]]]:
-    answer = service_history(book.state, GetServiceHistoryRequest(**request), unrestricted(), now_ms(book))
+    found = ServiceHistory(book.state, GetServiceHistoryRequest(**request), unrestricted(), now_ms(book))
+    list(found.scan())
+    answer = found.answer()
     return [(step.time_ms, {field.name: value for field, value in step.instances.ListFields()}) for step in answer.steps]
 
 

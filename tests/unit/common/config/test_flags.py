@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rostra.common.config.flags import asks_for_help, read_flags, split_flags, write_flags
+from rostra.common.config.flags import asks_for_help, read_flags, split_flags
 from rostra.common.config.key import Key, Kind, Support
 from rostra.common.config.keys import FLAGS
 from rostra.common.config.merged import merge
 from rostra.common.config.raw_values import Diagnostics
-from rostra.common.config.values import ALL_ROLES
+from rostra.common.config.values import ALL_ROLES, render
 
 
 @pytest.mark.parametrize("argv", [("-dns-port", "9"), ("-dns-port=9",), ("--dns-port", "9"), ("--dns-port=9",)])
@@ -125,6 +125,16 @@ def value_for(key: Key) -> st.SearchStrategy[Any]:
 
 
 WORKING = [key for key in FLAGS.values() if key.path and key.support is Support.WORKS]
+
+
+def write_flags(key: Key, value: object) -> list[str]:
+    """Returns the arguments that set ``key`` to this value: the reverse of reading."""
+    name = f"-{key.flags[0]}"
+    if key.kind is Kind.MAP and isinstance(value, dict):
+        return [f"{name}={item}:{text}" for item, text in value.items()]
+    if key.kind in (Kind.STRINGS, Kind.HOSTS, Kind.NETWORKS) and isinstance(value, tuple):
+        return [f"{name}={item}" for item in value]
+    return [f"{name}={render(key, value)}"]
 
 
 @given(st.data())

@@ -133,7 +133,6 @@ async def test_a_second_leader_of_one_term_is_not_believed_and_ends_nobody(caplo
         )
         consensus.deliver([claim, claim])
         last_index(await consensus.propose([COMMAND]))
-        assert consensus.dropped_messages == 2
     assert [record.message for record in caplog.records].count("dropped a message that contradicts the state of this server") == 1
 
 

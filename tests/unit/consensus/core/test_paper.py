@@ -609,7 +609,7 @@ def test_4_2_2_a_leader_that_removes_itself_leads_until_that_is_committed() -> N
     assert leader.core.role is Role.FOLLOWER
     cluster.advance(5)
     assert leader.core.role is Role.FOLLOWER
-    assert leader.core.is_removed()
+    assert leader.id not in leader.core.history.at(leader.core.commit_index)[1].by_id
     assert Role.LEADER in {cluster[name].core.role for name in ("n2", "n3")}
 
 
@@ -618,7 +618,8 @@ def test_4_2_2_a_removed_server_learns_of_it_and_does_not_stand() -> None:
     leader = cluster.elect("n1")
     change(leader, ChangeAction.REMOVE, Member(cluster["n3"].id, Suffrage.VOTER))
     cluster.deliver()
-    assert cluster["n3"].core.is_removed()
+    removed = cluster["n3"].core
+    assert removed.id not in removed.history.at(removed.commit_index)[1].by_id
     assert cluster["n3"].id not in leader.core.progress
     cluster.advance(5)
     assert cluster["n3"].core.role is Role.FOLLOWER

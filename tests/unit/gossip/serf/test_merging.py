@@ -17,10 +17,12 @@ from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.envelope import Envelope
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import Ping, PushPull, Row, RowState, decode_row, encode_message, encode_row
-from rostra.gossip.wire.serf_messages import PastEvents, SerfState, decode_serf_state, encode_serf_state
+from rostra.gossip.wire.serf_messages import PastEvents, SerfState, encode_serf_state
 from rostra.gossip.wire.streams import decode_stream
 from rostra.gossip.wire.versions import OURS
-from rostra.gossip.wire.work_queue import GROUP, TURN, CooperativeTask, WorkQueue, finish
+from rostra.gossip.wire.work_queue import GROUP, TURN, CooperativeTask, WorkQueue
+
+from ..steps import decode_serf_state, finish
 
 HOME = Address(bytes((10, 0, 0, 1)), 7946)
 NOW = 1000.0

@@ -16,12 +16,13 @@ from rostra.gossip.wire.filters import decode_filter
 from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Nack, Ping, PushPull, User, decode_row, encode_message
 from rostra.gossip.wire.packets import compress_message, decode_packet, encode_packet
-from rostra.gossip.wire.serf_messages import decode_query_payload, decode_serf, decode_serf_state
+from rostra.gossip.wire.serf_messages import decode_query_payload, decode_serf
 from rostra.gossip.wire.streams import StreamDecoder, decode_stream
 from rostra.gossip.wire.tags import decode_tags
 from rostra.gossip.wire.versions import OURS
 
 from ..hostile import Target, mutate
+from ..steps import decode_serf_state
 from ..vectors import keys, vectors
 
 KEY = bytes(range(16))

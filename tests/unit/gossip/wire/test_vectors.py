@@ -21,13 +21,13 @@ from rostra.gossip.wire.serf_messages import (
     Relay,
     decode_query_payload,
     decode_serf,
-    decode_serf_state,
     encode_serf,
     encode_serf_state,
 )
 from rostra.gossip.wire.streams import StreamDecoder, encode_stream
 from rostra.gossip.wire.tags import decode_tags, encode_tags
 
+from ..steps import decode_serf_state
 from ..vectors import VECTORS, flatten, keys, label, vectors
 
 TYPE_NAMES = {

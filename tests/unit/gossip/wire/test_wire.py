@@ -49,12 +49,13 @@ from rostra.gossip.wire.serf_messages import (
     UserEvent,
     decode_query_payload,
     decode_serf,
-    decode_serf_state,
     encode_serf,
     encode_serf_state,
 )
 from rostra.gossip.wire.streams import decode_stream, encode_stream
 from rostra.gossip.wire.tags import decode_tags, encode_tags
+
+from ..steps import decode_serf_state
 
 names = st.text(st.characters(exclude_categories=["Cs"]), max_size=40)
 octet_strings = st.binary(max_size=80)
