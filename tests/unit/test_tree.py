@@ -25,7 +25,7 @@ CORES = {
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token serving/idle_commands "
     " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
-    "console/impact console/locks console/overview console/rows console/targets console/window driver/key_publisher driver/watched_keys "
+    "console/impact console/locks console/overview console/rows console/window driver/watched_keys "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
     "serving/command_rights sessions/timers",
     "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context

@@ -9,6 +9,5 @@ In the order of the data, from a question to its response:
 ``recursion``       interface to ``recursor``, which forwards names outside of our domains
 ``distances``       keeps the distances to other nodes up to date
 ``explainer``       reads the views for an explanation of an answer
-``cache_lifetime``  how long HTTP caches may keep a response
 ``role``            connects all of this
 """

@@ -5,9 +5,10 @@ from __future__ import annotations
 from ipaddress import ip_address
 from typing import Any, Final
 
+import dnslib
+
 from rostra.common.rpc.inprocess import IN_PROCESS
-from rostra.dns.cache_lifetime import lifetime_s
-from rostra.dns.core.wire import Transport
+from rostra.dns.core.wire import RRType, Transport
 from rostra.dns.explainer import Explainer
 from rostra.dns.responder import Responder
 from rostra.errors import BadRequest
@@ -51,3 +52,17 @@ def _address(text: str) -> str:
         return str(ip_address(text.partition("%")[0]))
     except ValueError:
         raise BadRequest("client is no IP address", field="client") from None
+
+
+def lifetime_s(message: bytes) -> int:
+    """How long HTTP caches, which do not read DNS messages, may keep a response (RFC 8484 section 5.1): the smallest TTL in its answer
+    section. For a negative answer, this is the TTL of the SOA record or its minimum field, whichever is less (RFC 2308 section 5).
+    Returns 0 if the message has neither."""
+    try:
+        record = dnslib.DNSRecord.parse(message)
+    except dnslib.DNSError:
+        return 0
+    if record.rr:
+        return min(int(answer.ttl) for answer in record.rr)
+    negative = [min(int(found.ttl), int(found.rdata.times[-1])) for found in record.auth if found.rtype == RRType.SOA]
+    return negative[0] if negative else 0

@@ -11,6 +11,5 @@
 ``finder``     the best hits for a text; pure
 ``locks``      locked keys with their sessions; pure
 ``scans``      goes through instances and keys in slices
-``targets``    what a check looks at, in words; pure
 ``messages``   rows as messages
 """

@@ -10,10 +10,11 @@ from rostra.catalog.console.impact import Impact
 from rostra.catalog.console.locks import Lock
 from rostra.catalog.console.overview import Problem
 from rostra.catalog.console.rows import MILLISECOND_NS, InstanceRow, NodeRow, ServiceRow
-from rostra.catalog.console.targets import target_of
 from rostra.catalog.console.window import R, Selected, Window
 from rostra.catalog.store.standing import State, state_of
+from rostra.common.durations import format_go_duration
 from rostra.common.model.catalog import Check
+from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
 from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, console_pb2
 
@@ -155,3 +156,19 @@ def impact_to_proto(impact: Impact) -> console_pb2.ServiceImpact:
 
 def state_to_proto(state: State) -> console_pb2.HealthState.ValueType:
     return console_pb2.HealthState.ValueType(state)
+
+
+def target_of(definition: CheckDefinition) -> str:
+    """What a check looks at and how often, for example ``GET http://10.0.3.17:8080/health every 10s``; empty if the catalog does not know.
+    Arguments of scripts are left out, because they may contain secrets."""
+    words = []
+    kind = next((kind for kind in CHECK_KINDS if kind.api_name and getattr(definition, kind.field)), None)
+    if kind is not None:
+        words = [str(getattr(definition, kind.field))]
+        if kind.field == "http":
+            words.insert(0, definition.method or "GET")
+    if definition.ttl_s:
+        words += ["within", format_go_duration(definition.ttl_s)]
+    if definition.interval_s:
+        words += ["every", format_go_duration(definition.interval_s)]
+    return " ".join(words)

@@ -5,7 +5,7 @@
 ``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys
 ``replaced_log``    before each new attachment: whether consensus still has the log that the state was made of
 ``handover``        reports the applied index to consensus, and sends it snapshots
-``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys`` and ``key_publisher``
+``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys``
 ``read_rounds``     waits until the state is as fresh as a read demands
 ``leadership``      the current leader, as consensus reports it
 """

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from rostra.catalog.core.state import ApplyResult, CatalogState
-from rostra.catalog.driver.key_publisher import KeyPublisher
 from rostra.catalog.driver.watched_keys import KEY_KINDS, WatchedKeys
 from rostra.catalog.store.key_store import KeyChanges
 from rostra.catalog.store.topic_types import key_entries, normalized, topic_entries, topic_entry
@@ -20,7 +19,7 @@ from rostra.catalog.store.visibility import limited, shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.proto_topics import entry_to_proto
 from rostra.common.model.topics import ACCESS_TOPIC, Entry, Topic
-from rostra.common.views.publisher import Publisher
+from rostra.common.views.publisher import Encode, Publisher, Snapshot
 from rostra.v1 import catalog_stream_pb2
 
 Shown: TypeAlias = Callable[[Entry], bool]
@@ -196,3 +195,19 @@ class Publications:
             for future in waiting:
                 if not future.done():
                     future.set_result(None)
+
+
+class KeyPublisher(Publisher):
+    """Publishes a topic of keys without a copy of them: a snapshot is read from the state, while the state changes. ``read`` returns the
+    present entries in order; they must not follow later changes."""
+
+    def __init__(self, topic: Topic, index: int, read: Callable[[], Iterator[Entry]], encode: Encode) -> None:
+        super().__init__(topic, index, (), encode)
+        self._read = read
+
+    def snapshot(self) -> Snapshot:
+        """Returns a snapshot of the current state, which can be sent in parts while the topic changes."""
+        return Snapshot(self.index, map(self._encode, self._read()))
+
+    def _keep(self, entry: Entry, data: bytes) -> None:
+        """Keeps nothing: the state has the entries."""

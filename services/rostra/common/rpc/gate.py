@@ -15,8 +15,9 @@ import grpc
 from prometheus_client import Counter
 
 from rostra.common.rpc.caller import take_token
-from rostra.common.rpc.handlers import Handlers, abort
+from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.who_may_call import Listener, Only, Peer, Right, offered
+from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import PermissionDenied, RostraError
 
 log = logging.getLogger("rostra.rpc")
@@ -89,7 +90,7 @@ class _Gate:
 
     def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """The same method behind the check of its caller."""
-        judges, (_, service, method) = self._judges, path.split("/")
+        judges = self._judges
         for_token: Any = judges.for_tokens.methods.get(path) if judges.for_tokens is not None else None
         assert who.or_token is None or handler.unary_unary, "a stream would outlive the rights of its token"
 
@@ -101,25 +102,20 @@ class _Gate:
             try:
                 await self._require_token(path, who, context)
             except RostraError as error:
-                await abort(service, method, error, context)
+                await refuse(path, error, context)
             return await handler.unary_unary(request, context)
 
         async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
             standing = await judges.standing(who.peer, context)
             if standing is Standing.NO:
-                await abort(service, method, self._refusal(path, who, context), context)
+                await refuse(path, self._refusal(path, who, context), context)
             if standing is Standing.FOR_NOW and handler.stream_stream:
                 request = self._while_admitted(request, path, who, context)
-            async with contextlib.aclosing((handler.unary_stream or handler.stream_stream)(request, context)) as messages:
+            async with contextlib.aclosing(behaviour_of(handler)(request, context)) as messages:
                 async for message in messages:
                     yield message
 
-        serde = (handler.request_deserializer, handler.response_serializer)
-        if handler.unary_unary:
-            return grpc.unary_unary_rpc_method_handler(unary, *serde)
-        if handler.unary_stream:
-            return grpc.unary_stream_rpc_method_handler(stream, *serde)
-        return grpc.stream_stream_rpc_method_handler(stream, *serde)
+        return with_behaviour(handler, unary, stream)
 
     async def _require_token(self, path: str, who: Only, context: Any) -> None:
         if who.or_token is None:

@@ -292,7 +292,8 @@ def encode_serf_state(state: SerfState, status_ltimes: Collection[bytes] | None 
 
 
 def serf_state_steps(data: bytes) -> CooperativeTask[SerfState]:
-    """Decodes Serf's part of a push-pull, in steps. The lists grow with the pool, so they are read entry by entry and have their own limits."""
+    """Decodes Serf's part of a push-pull, in steps. The lists grow with the pool, so they are read entry by entry and have their own
+    limits."""
     if data[:1] != bytes((SerfType.PUSH_PULL,)):
         raise WireError(Reason.UNKNOWN_TYPE, "serf state")
     reader = msgpack.Reader.of(data[1:])

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from rostra.catalog.console.kept_rows import KEEP_S, MAX_KEPT, HealthRows, KeptRows
+from rostra.catalog.console.messages import target_of
 from rostra.catalog.console.rows import NodeRow, ServiceRow
-from rostra.catalog.console.targets import target_of
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.store.standing import State, reason_of
 from rostra.common.access.caller import Caller, unrestricted
