@@ -187,9 +187,6 @@ class FakeConsensus(Partial):
         """As the log of the same process."""
         return self.last_index if self.knows_at_once else 0
 
-    async def GetReadIndex(self, request: pb.GetReadIndexRequest, context: Any) -> pb.GetReadIndexResponse:
-        return pb.GetReadIndexResponse(index=self.last_index if self.knows_at_once else 0)
-
     async def ReadIndex(self, request_iterator: Any, context: Any) -> AsyncIterator[pb.ReadIndexResponse]:
         await anext(request_iterator)
         async with self._stream() as broken, StreamTasks() as stream_tasks:

@@ -2,7 +2,6 @@
 
 A round serves exactly the reads that arrived before it was sent: the batch is closed first, then the round is sent. For each consistency,
 one round is in flight while the next batch fills. So the rate of rounds depends on the latency of consensus, not on the rate of reads.
-A read that finds no other one asks by a direct call, which takes less time than the stream of rounds.
 """
 
 from __future__ import annotations
@@ -31,13 +30,11 @@ _ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
 
 class _Batches:
-    """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one. ``has_single``: the round in
-    flight is that of a single read."""
+    """The reads of one consistency: ``sent`` wait for the round in flight, ``filling`` for the next one."""
 
-    __slots__ = ("filling", "has_single", "number", "sent")
+    __slots__ = ("filling", "number", "sent")
 
     def __init__(self) -> None:
-        self.has_single = False
         self.filling: list[asyncio.Future[int]] = []
         self.sent: list[asyncio.Future[int]] = []
         self.number = 0
@@ -146,30 +143,10 @@ class ReadRounds:
                 self._is_disk_full = "disk_full" in (await self._consensus.get_status(LOOK_S)).stats
 
     async def _round(self, consistency: Consistency) -> int:
-        batches = self._batches[consistency]
-        if not (batches.sent or batches.filling or batches.has_single) and (index := await self._single_round(consistency, batches)):
-            return index
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        batches.filling.append(future)
+        self._batches[consistency].filling.append(future)
         self._asked.set()
         return await future
-
-    async def _single_round(self, consistency: Consistency, batches: _Batches) -> int:
-        """The read index for one read. Returns 0 if the read must join a batch: consensus is in another process, or could not tell."""
-        batches.has_single = True
-        try:
-            index = await self._consensus.get_read_index(consistency, self._hold_s)
-            if index:
-                metrics.READ_ROUNDS.labels(consistency.name.lower()).inc()
-            return index
-        except NoLeader:
-            raise
-        except RostraError:
-            return 0
-        finally:
-            batches.has_single = False
-            if batches.filling:
-                self._asked.set()
 
     async def _receive(self, stream: ReadIndexStream) -> None:
         while True:
@@ -180,7 +157,7 @@ class ReadRounds:
             self._asked.clear()
             for consistency, batches in self._batches.items():
                 batches.filling = [future for future in batches.filling if not future.done()]
-                if batches.filling and not batches.sent and not batches.has_single:
+                if batches.filling and not batches.sent:
                     batches.sent, batches.filling = batches.filling, []
                     self._last_number += 1
                     batches.number = self._last_number

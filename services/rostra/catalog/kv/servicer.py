@@ -11,7 +11,6 @@ from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.command_rights import find_refusals
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.key_reads import get_keys, is_read_only, list_keys, read_transaction, read_transaction_in_parts
-from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.serving.transaction_reads import visible_result, without_clues
@@ -20,7 +19,7 @@ from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_rules import MAX_OPERATIONS
-from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
+from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import ACCESS_TOPIC, key_topic, keys_topic
@@ -35,18 +34,9 @@ MAX_KEYS: Final = 1024
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of values in one answer. A message has at most 4 MiB, and one value may come on top."""
 
-MAX_KEPT: Final = 1024
-"""Answers with one key that are kept."""
-KEPT_BYTES: Final = 4096
-"""Longer answers are not kept."""
-
 
 class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
     """Serves KeyValueService."""
-
-    def __init__(self, parts: CatalogParts) -> None:
-        super().__init__(parts)
-        self._kept: dict[tuple[bytes, Consistency], tuple[KeyValue | None, tuple[int, bool, int], keys_pb2.GetKeysResponse]] = {}
 
     @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def GetKeys(self, request: keys_pb2.GetKeysRequest, context: Any) -> keys_pb2.GetKeysResponse:
@@ -54,11 +44,9 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             raise BadRequest(f"{len(request.keys)} keys were asked for; the maximum is {MAX_KEYS}", field="keys")
         consistency = consistency_from_proto(request.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
-        if len(request.keys) == 1:
-            if self._access.is_on:
-                (await self._access.caller()).require(Resource.KEY, Level.READ, rule_name(request.keys[0]))
-            return self._get_one(request.keys[0], consistency)
         caller = await self._access.caller()
+        if len(request.keys) == 1:  # its refusal is an error of the call
+            caller.require(Resource.KEY, Level.READ, rule_name(request.keys[0]))
         results: list[keys_pb2.KeyResult] = []
         size = newest = 0
         for key, found in zip(request.keys, get_keys(self._state, request.keys), strict=True):
@@ -76,23 +64,6 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         return keys_pb2.GetKeysResponse(
             results=results, meta=self._reads.meta(newest, consistency, self._reads.contact_after_wait(consistency))
         )
-
-    def _get_one(self, key: bytes, consistency: Consistency) -> keys_pb2.GetKeysResponse:
-        """The answer with one key. Some keys are read all the time, so an answer is kept and given again while it is true."""
-        (found,) = get_keys(self._state, (key,))
-        contact = self._reads.contact_after_wait(consistency)
-        told = (found.index, contact.known_leader, contact.last_contact_ms)
-        kept = self._kept.get((key, consistency))
-        if kept is not None and kept[0] is found.record and kept[1] == told:
-            return kept[2]
-        record = None if found.record is None else key_value_to_proto(found.record)
-        result = keys_pb2.KeyResult(record=record, index=found.index)
-        answer = keys_pb2.GetKeysResponse(results=[result], meta=self._reads.meta(found.index, consistency, contact))
-        if len(self._kept) >= MAX_KEPT:
-            self._kept.clear()
-        if found.record is None or len(found.record.value) + len(key) <= KEPT_BYTES:
-            self._kept[key, consistency] = (found.record, told, answer)
-        return answer
 
     @stream_in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
     async def ListKeyValues(self, request: keys_pb2.ListKeyValuesRequest, context: Any) -> AsyncIterator[keys_pb2.ListKeyValuesResponse]:

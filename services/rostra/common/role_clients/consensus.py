@@ -30,7 +30,6 @@ from rostra.common.model.identity import Identity
 from rostra.common.role_clients.streams import BidiStream, milliseconds
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_detail, error_from_rpc, readable
 from rostra.errors import Conflict, RostraError
 from rostra.v1 import common_pb2, consensus_pb2, raft_pb2
@@ -77,7 +76,6 @@ class ConsensusClient:
     ) -> None:
         self.near_log = near_log
         self._channel = channel
-        self._is_near = isinstance(channel, InProcessChannel)
         self._stub = ConsensusServiceStub(channel)
         self._identity = identity or Identity("", "", "")
         self._role = role
@@ -98,15 +96,6 @@ class ConsensusClient:
         """Returns an index that is not lower than that of any write acknowledged before this call. Returns 0 if the server is in another
         process, or must ask other servers first."""
         return 0 if self.near_log is None else self.near_log.fresh_index(by_quorum=consistency is Consistency.CONSISTENT)
-
-    async def get_read_index(self, consistency: Consistency, timeout_s: float) -> int:
-        """A read round of its own. It is cheaper than one of ``read_index``, but only if the server is in this process. Returns 0 if the
-        server is in another one. Raises ``NoLeader``."""
-        if not self._is_near:
-            return 0
-        mode = common_pb2.Consistency.ValueType(consistency.value)
-        request = consensus_pb2.GetReadIndexRequest(consistency=mode, timeout_ms=milliseconds(timeout_s))
-        return int((await _call(self._stub.GetReadIndex, request, None)).index)
 
     def attach(
         self, *, cluster_id: str = "", applied_index: int = 0, applied_term: int = 0, primary: bool = False, command_level: int = 1

@@ -295,38 +295,13 @@ class Core:
             self._read((None, context), mode, now)
         elif index := self.read_at_once(mode, now):
             self._read_results.append(ReadResult(context, index))
-        elif (query := self.query_leader(context, mode)) is not None:
-            self._outbox.append(query)
+        elif self.leader is not None:
+            self._forwarded_reads.add(context)
+            if mode is ReadMode.LEASE:
+                self._held_grant.count_read()
+            self._outbox.append(messages.ReadIndexQuery(*self._header(self.leader), context=context, quorum=mode is ReadMode.QUORUM))
         else:
             self._read_results.append(ReadResult(context, 0))
-
-    def query_leader(self, context: int, mode: ReadMode) -> messages.ReadIndexQuery | None:
-        """On a follower, the message that asks the leader for a read index. The caller must send it. None if this server leads, or knows no
-        leader."""
-        if self.role is Role.LEADER or self.leader is None:
-            return None
-        self._forwarded_reads.add(context)
-        if mode is ReadMode.LEASE:
-            self._held_grant.count_read()
-        return messages.ReadIndexQuery(*self._header(self.leader), context=context, quorum=mode is ReadMode.QUORUM)
-
-    def reply_at_once(self, query: messages.ReadIndexQuery, now: float) -> messages.ReadIndexReply | None:
-        """The reply to another server, if ``read_at_once`` knows the index. If None, the message needs ``step``."""
-        if not self._is_of_now(query):
-            return None
-        index = self.read_at_once(ReadMode.QUORUM if query.quorum else ReadMode.LEASE, now)
-        return messages.ReadIndexReply(*self._header(query.sender), context=query.context, index=index) if index else None
-
-    def result_at_once(self, reply: messages.ReadIndexReply) -> ReadResult | None:
-        """The result that the leader's reply gives to a read. If None, the message needs ``step``."""
-        if not self._is_of_now(reply) or reply.context not in self._forwarded_reads:
-            return None
-        self._forwarded_reads.discard(reply.context)
-        return ReadResult(reply.context, reply.index)
-
-    def _is_of_now(self, message: Message) -> bool:
-        """Whether ``step`` would only pass the message on to its handler."""
-        return message.term == self.term and message.to == self.id and message.cluster_id == self.cluster_id
 
     def read_at_once(self, mode: ReadMode, now: float) -> int:
         """The result of ``read_index`` if it needs no message: on a leader whose lease holds, or which is the only voter, and on a follower

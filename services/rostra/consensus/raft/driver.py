@@ -21,7 +21,7 @@ from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.events import Event
-from rostra.consensus.core.messages import AppendRequest, Contradiction, Message, ReadIndexQuery, ReadIndexReply
+from rostra.consensus.core.messages import AppendRequest, Contradiction, Message
 from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
 from rostra.consensus.core.raft import Core, Role
 from rostra.consensus.core.ready import Options, Ready
@@ -288,27 +288,10 @@ class Consensus:
 
     def deliver(self, batch: Iterable[Message]) -> None:
         """Takes messages from other servers, in order. Drops those that are more than ``max_inbox``."""
-        later = [message for message in batch if not self._finish_at_once(message)]
-        if not later:
-            return
-        self._inbox.extend(later)
+        self._inbox.extend(batch)
         if len(self._inbox) > self._limits.max_inbox:
             del self._inbox[self._limits.max_inbox :]
         self.wake()
-
-    def _finish_at_once(self, message: Message) -> bool:
-        """Handles a message about a read index if it needs no turn. A turn would take longer than the read itself."""
-        if isinstance(message, ReadIndexQuery):
-            reply = self.core.reply_at_once(message, self._clock())
-            if reply is not None:
-                self._transport.send(reply.to, (reply,))
-            return reply is not None
-        if isinstance(message, ReadIndexReply):
-            result = self.core.result_at_once(message)
-            if result is not None:
-                self._reads.answer((result,))
-            return result is not None
-        return False
 
     def unreachable(self, peer: PeerId) -> None:
         """The connection to a peer broke: messages in flight count as lost."""
@@ -416,10 +399,6 @@ class Consensus:
             known = asyncio.get_running_loop().create_future()
             known.set_result(index)
             return known
-        if (asked := self._reads.ask_leader(self.core, mode)) is not None:
-            batch, query = asked
-            self._transport.send(query.to, (query,))
-            return batch
         batch = self._reads.join(mode)
         self.wake()
         return batch

@@ -6,7 +6,6 @@ import asyncio
 import secrets
 from collections.abc import Callable, Iterable
 
-from rostra.consensus.core.messages import ReadIndexQuery
 from rostra.consensus.core.model import ReadMode, ReadResult
 from rostra.consensus.core.raft import Core
 from rostra.consensus.service.metrics import RAFT
@@ -31,18 +30,6 @@ class ReadBatches:
                 raise Busy("too many reads are waiting")
             future = self._filling[mode] = asyncio.get_running_loop().create_future()
         return future
-
-    def ask_leader(self, core: Core, mode: ReadMode) -> tuple[asyncio.Future[int], ReadIndexQuery] | None:
-        """On a follower, a batch of its own, and the message that the caller must send for it. Saves the turn that ``join`` needs. None if
-        this server must answer, or if other readers wait for the next turn already."""
-        if mode in self._filling or len(self._asked) >= self._max_pending:
-            return None
-        query = core.query_leader(self._count + 1, mode)
-        if query is None:
-            return None
-        self._count += 1
-        future = self._asked[self._count] = asyncio.get_running_loop().create_future()
-        return future, query
 
     def ask(self, core: Core, clock: Callable[[], float]) -> None:
         """Closes the batches, then reads the clock, then asks the core for its commit index. This order matters (docs/architecture.md,
