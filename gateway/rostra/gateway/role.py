@@ -5,37 +5,22 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 
 from rostra.common.rpc.rates import Rates
-from rostra.common.views.callers import Callers
-from rostra.common.views.reader import BarrierReader, BatchWriter
-from rostra.errors import NoPath
 from rostra.gateway.api.acl.acl import AclEndpoints
 from rostra.gateway.api.acl.logins import LoginEndpoints
 from rostra.gateway.api.acl.questions import QuestionEndpoints
 from rostra.gateway.api.acl.templates import TemplateEndpoints
 from rostra.gateway.api.agent.agent import AgentEndpoints
-from rostra.gateway.api.agent.dns_over_https import DnsApi, DnsOverHttps
+from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
 from rostra.gateway.api.agent.events import EventEndpoints
 from rostra.gateway.api.agent.local import LocalEndpoints
 from rostra.gateway.api.agent.metrics import Metrics
 from rostra.gateway.api.agent.tokens import AgentTokenEndpoint
-from rostra.gateway.api.base.remote_datacenters import Datacenters, SingleDatacenter
 from rostra.gateway.api.base.upstreams import (
     AclApi,
-    AgentApi,
-    Authorize,
-    CoordinateApi,
-    EventsApi,
-    EventSender,
-    GossipApi,
-    KeyApi,
-    QueryApi,
-    RaftInfo,
-    RaftServers,
-    SessionApi,
-    SnapshotApi,
+    Backends,
 )
 from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
 from rostra.gateway.api.discovery.catalog import CatalogReads
@@ -44,7 +29,7 @@ from rostra.gateway.api.discovery.writes import CatalogWrites
 from rostra.gateway.api.kv.keys import KeyEndpoints
 from rostra.gateway.api.kv.sessions import SessionEndpoints
 from rostra.gateway.api.kv.transactions import TransactionEndpoint
-from rostra.gateway.api.operator.autopilot import AutopilotApi, AutopilotEndpoints, NoAutopilot
+from rostra.gateway.api.operator.autopilot import AutopilotEndpoints
 from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.keyring import KeyringEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -53,7 +38,7 @@ from rostra.gateway.api.operator.snapshot import SnapshotEndpoints
 from rostra.gateway.api.operator.status import StatusReads
 from rostra.gateway.api.queries.queries import QueryEndpoints
 from rostra.gateway.console.endpoints import ConsoleEndpoints
-from rostra.gateway.console.lists import ConsoleData, DnsExplanations, Lists
+from rostra.gateway.console.lists import Lists
 from rostra.gateway.console.places import Places
 from rostra.gateway.console.situation import Situation
 from rostra.gateway.openapi import Pages
@@ -74,51 +59,29 @@ class GatewayRole:
     name = "gateway"
 
     def __init__(
-        self,
-        reader: BarrierReader,
-        writer: BatchWriter,
-        agent: AgentApi,
-        gossip: GossipApi,
-        raft: RaftInfo,
-        dns: DnsApi,
-        settings: GatewaySettings,
-        tls: ssl.SSLContext | None = None,
-        datacenters: Datacenters | None = None,
-        autopilot: AutopilotApi | None = None,
-        snapshots: SnapshotApi | None = None,
-        servers_elsewhere: Callable[[str], RaftServers] | None = None,
-        coordinates: CoordinateApi | None = None,
-        *,
-        keys: KeyApi,
-        sessions: SessionApi,
-        queries: QueryApi,
-        events: EventsApi,
-        event_sender: EventSender,
-        console: ConsoleData,
-        explanations: DnsExplanations,
-        acl: AclApi | None = None,
-        callers: Callers | None = None,
-        authorize: Authorize | None = None,
-        default_token: Callable[[], str] = lambda: "",
-        rates: Rates | None = None,
+        self, backends: Backends, settings: GatewaySettings, tls: ssl.SSLContext | None = None, rates: Rates | None = None
     ) -> None:
-        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. Without ``datacenters`` there is only this one. Without
-        ``autopilot`` its endpoints answer with an error. ``servers_elsewhere`` returns the Raft servers of another datacenter.
-        ``explanations`` says what is in DNS. Without ``acl``, there are no routes for it. ``callers`` knows what a token may do;
-        ``authorize`` asks the catalog about operations through gossip;
-        ``default_token`` returns that of requests without one. After a change of ``rates``, call ``reload``."""
-        node_coordinates = NodeCoordinates(gossip, coordinates, callers)
+        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. After a change of ``rates``, call ``reload``."""
+        reader, writer, datacenters, callers = backends.reader, backends.writer, backends.datacenters, backends.callers
+        agent, gossip, raft, keys, acl, authorize = (
+            backends.agent,
+            backends.gossip,
+            backends.raft,
+            backends.keys,
+            backends.acl,
+            backends.authorize,
+        )
+        node_coordinates = NodeCoordinates(gossip, backends.coordinates, callers)
         self._reads = reads = Reads(reader, node_coordinates, settings)
-        datacenters = datacenters or SingleDatacenter(settings.datacenter)
         pages = Pages()
         catalog = AllDatacenters(CatalogReads(reads, settings), datacenters, settings)
-        lists = Lists(console, explanations, settings.datacenter)
+        lists = Lists(backends.console, backends.dns, settings.datacenter)
         endpoints = Endpoints(
             catalog=catalog,
             writes=CatalogWrites(writer, datacenters, settings),
             agent=AgentEndpoints(agent, gossip, settings, callers, authorize),
             local=LocalEndpoints(agent, reads.query_slots, settings),
-            events=EventEndpoints(events, event_sender, reads.query_slots, settings),
+            events=EventEndpoints(backends.events, backends.event_sender, reads.query_slots, settings),
             status=StatusReads(raft, datacenters, settings),
             coordinates=CoordinateEndpoints(
                 gossip=gossip,
@@ -131,20 +94,20 @@ class GatewayRole:
             ),
             datacenters=DatacenterReads(datacenters, settings),
             keys=KeyEndpoints(keys, catalog, writer, datacenters, settings),
-            sessions=SessionEndpoints(sessions, settings),
-            queries=QueryEndpoints(queries, reads.query_slots, settings),
+            sessions=SessionEndpoints(backends.sessions, settings),
+            queries=QueryEndpoints(backends.queries, reads.query_slots, settings),
             transactions=TransactionEndpoint(keys, reader, settings),
-            autopilot=AutopilotEndpoints(autopilot or NoAutopilot(), settings),
+            autopilot=AutopilotEndpoints(backends.autopilot, settings),
             keyring=KeyringEndpoints(gossip, settings, callers, authorize),
-            raft=RaftOperator(raft, servers_elsewhere or _no_other_datacenter, settings),
-            snapshot=SnapshotEndpoints(snapshots, writer, settings),
+            raft=RaftOperator(raft, backends.servers_elsewhere, settings),
+            snapshot=SnapshotEndpoints(backends.snapshots, writer, settings),
             metrics=Metrics(settings),
-            dns=DnsOverHttps(dns),
+            dns=DnsOverHttps(backends.dns),
             console=ConsoleEndpoints(
                 lists,
                 Situation(
                     lists,
-                    autopilot=autopilot or NoAutopilot(),
+                    autopilot=backends.autopilot,
                     gossip=gossip,
                     reader=reader,
                     datacenters=datacenters,
@@ -162,7 +125,7 @@ class GatewayRole:
         guard = Guard(
             settings.node_name,
             callers,
-            default_token,
+            backends.default_token,
             is_on=acl is not None,
             datacenter=settings.datacenter,
             datacenters=datacenters,
@@ -214,10 +177,6 @@ class GatewayRole:
     async def stop(self) -> None:
         self._started = False
         await self._sockets.stop()
-
-
-def _no_other_datacenter(datacenter: str) -> RaftServers:
-    raise NoPath
 
 
 def _acl_routes(acl: AclApi, reads: Reads, settings: GatewaySettings) -> AclRoutes:

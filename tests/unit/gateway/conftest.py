@@ -6,13 +6,14 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from types import SimpleNamespace
 
 import msgspec
 import pytest
 from prometheus_client import REGISTRY
 
 from rostra.errors import NoPath
-from rostra.gateway.api.base.upstreams import AclApi
+from rostra.gateway.api.base.upstreams import AclApi, Backends
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
 
@@ -147,14 +148,13 @@ class World:
 
     def new_role(self, settings: GatewaySettings) -> GatewayRole:
         """A gateway that is not started."""
-        return GatewayRole(
-            self.hub,
-            self.hub,
-            self.agent,
-            self.gossip,
-            self.raft,
-            self.dns,
-            settings,
+        backends = Backends(
+            reader=self.hub,
+            writer=self.hub,
+            agent=self.agent,
+            gossip=self.gossip,
+            raft=self.raft,
+            dns=SimpleNamespace(query_for=self.dns.query_for, explain=self.explanations.explain),
             datacenters=self.datacenters,
             autopilot=self.autopilot,
             snapshots=self.snapshots,
@@ -166,9 +166,9 @@ class World:
             sessions=self.sessions,
             queries=self.queries,
             console=self.console,
-            explanations=self.explanations,
             acl=self.acl,
         )
+        return GatewayRole(backends, settings)
 
     def _servers_of(self, datacenter: str) -> SmallRaft:
         if datacenter != "dc2":

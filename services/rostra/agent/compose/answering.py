@@ -234,6 +234,7 @@ def _build_xds(assembly: Assembly) -> Assignments:
 
 def _build_gateway(assembly: Assembly) -> None:
     from rostra.agent.compose.gateway import gateway_limits, gateway_settings
+    from rostra.gateway.api.base.upstreams import Backends
     from rostra.gateway.role import GatewayRole
 
     settings, identity, wiring, hub = assembly.settings, assembly.identity, assembly.wiring, assembly.hub
@@ -252,7 +253,8 @@ def _build_gateway(assembly: Assembly) -> None:
     )
     current = CurrentCatalog(assembly.upstreams, hub)
     dns = DnsClient(wiring.in_process)
-    role = GatewayRole(
+    assert assembly.datacenters is not None
+    backends = Backends(
         reader=hub,
         writer=hub,
         agent=AgentClient(wiring.channel("local")),
@@ -265,9 +267,6 @@ def _build_gateway(assembly: Assembly) -> None:
         sessions=CatalogSessions(current),
         queries=CatalogQueries(current),
         console=CatalogConsole(current),
-        explanations=dns,
-        settings=gateway_settings(settings, identity),
-        tls=tls,
         datacenters=assembly.datacenters,
         autopilot=catalogs,
         snapshots=CatalogSnapshots(current),
@@ -277,8 +276,8 @@ def _build_gateway(assembly: Assembly) -> None:
         callers=hub.callers,
         authorize=assembly.control.authorize,
         default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",
-        rates=assembly.rates,
     )
+    role = GatewayRole(backends, gateway_settings(settings, identity), tls, assembly.rates)
     assignments = _build_xds(assembly)
 
     def reload(new: Settings) -> None:

@@ -4,7 +4,9 @@ them."""
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
+
+from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
 from rostra.common.access.questions import Question, Verdict
@@ -20,9 +22,13 @@ from rostra.common.model.sessions import Session
 from rostra.common.role_clients.agent import AgentDescription, LocalCheck
 from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result
 from rostra.common.role_clients.consensus import Configuration, RaftMember
+from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.gossip import GossipStatus, KeyAction, KeyChange, KeyList
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.snapshot import SavedSnapshot
+from rostra.common.views.callers import Callers
+from rostra.common.views.reader import BarrierReader, BatchWriter
+from rostra.gateway.api.base.remote_datacenters import Datacenters
 
 T = TypeVar("T")
 
@@ -299,3 +305,32 @@ class SnapshotApi(Protocol):
     async def restore(self, chunks: AsyncIterator[bytes], datacenter: str = "") -> int:
         """Restores a complete file. Returns the log index at which it replaced the catalog."""
         ...
+
+
+class Backends(Struct, frozen=True, kw_only=True):
+    """Everything that the endpoints call."""
+
+    reader: BarrierReader
+    writer: BatchWriter
+    datacenters: Datacenters
+    agent: AgentApi
+    events: EventsApi
+    gossip: GossipApi
+    dns: DnsClient
+    raft: RaftInfo
+    servers_elsewhere: Callable[[str], RaftServers]
+    autopilot: Any
+    coordinates: CoordinateApi
+    event_sender: EventSender
+    keys: KeyApi
+    sessions: SessionApi
+    queries: QueryApi
+    console: Any
+    snapshots: SnapshotApi
+    acl: AclApi | None = None
+    """None: this process has no ``acl`` block, and no routes for access control."""
+    callers: Callers | None = None
+    """Knows what a token may do."""
+    authorize: Authorize | None = None
+    default_token: Callable[[], str] = lambda: ""
+    """Returns the token of requests that have none."""
