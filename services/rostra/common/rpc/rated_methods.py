@@ -1,10 +1,10 @@
-"""Which gRPC methods count for the rate limits, and the check in front of them. Only doors have it: a call within the process belongs to a
+"""The rate limits in front of the gRPC methods that count for them. Only doors have them: a call within the process belongs to a
 request that was counted already, or to the process's own work."""
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextvars import ContextVar
 from typing import Any, Final
 
@@ -13,38 +13,11 @@ import grpc
 from rostra.common.rpc.caller import client_addresses
 from rostra.common.rpc.handlers import Handlers, abort
 from rostra.common.rpc.rates import Operation, Rates
+from rostra.common.rpc.who_may_call import ROWS
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2, common_pb2
 
-_NAMES: Final[Mapping[Operation, Mapping[str, str]]] = {
-    Operation.READ: {
-        "AclService": "GetAclRecord ListAclRecords ExplainAcl",
-        "CatalogService": "ListNodes ListServices ListServiceInstances ListNodeServices ListChecks",
-        "ConsoleService": "GetOverview ListServiceHealth ListNodeHealth ListInstances ListChanges GetServiceHistory GetNodeImpact "
-        "ListLocks Find",
-        "KeyValueService": "GetKeys ListKeyValues WatchKeys",
-        "QueryService": "ListQueries ExecuteQuery ExplainQuery",
-        "SessionService": "ListSessions",
-    },
-    Operation.WRITE: {
-        "AclService": "BootstrapAcl BootstrapAclWithSecret SetAclRecord CloneAclToken DeleteAclRecord LoginAcl LogoutAcl",
-        "CatalogService": "Register Deregister UpdateCoordinate FireEvent",
-        "KeyValueService": "PutKey DeleteKeys Transact StreamTransaction",
-        "QueryService": "CreateQuery UpdateQuery DeleteQuery",
-        "SessionService": "CreateSession DestroySession Elect",
-    },
-    Operation.OPERATOR: {
-        "CatalogService": "GetAutopilot SetAutopilot GetServers RemoveServer HandOverLeadership AuthorizeOperation",
-        "SnapshotService": "SaveSnapshot RestoreSnapshot",
-    },
-}
-OPERATIONS: Final = {
-    f"/rostra.v1.{service}/{method}": operation
-    for operation, services in _NAMES.items()
-    for service, methods in services.items()
-    for method in methods.split()
-}
-"""By the path of a method. A stream counts once, when it is opened."""
+OPERATIONS: Final = {path: row.operation for path, row in ROWS.items() if row.operation is not None}
 WRITE_STREAM: Final = "/rostra.v1.CatalogStreamService/Write"
 """Its writes count one by one, in ``admit_write``."""
 _OF_ANTI_ENTROPY: Final = ("register", "deregister", "group")

@@ -1,4 +1,5 @@
-"""Who may call each gRPC method at each kind of listener (docs/design/doors.md). ``rostra.common.rpc.gate`` enforces this table.
+"""One row for each gRPC method: who may call it at each kind of listener (docs/design/doors.md), which HTTP requests do the same, and how
+it counts for the rate limits. ``rostra.common.rpc.gate`` enforces who may call.
 
 A listener does not offer a method without a row, or with ``None`` in its column: the call ends with UNIMPLEMENTED. The unix sockets of
 roles have no column. Their file mode protects them, and they offer everything.
@@ -11,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from rostra.common.access.levels import Level, Resource
+from rostra.common.rpc.rates import Operation
 
 
 class Listener(enum.Enum):
@@ -66,23 +68,27 @@ Who = Anybody | Token | Only
 
 
 class Row(NamedTuple):
-    """Who may call one method, in the order of ``Listener``."""
+    """One method. The first fields say who may call it, in the order of ``Listener``."""
 
     grpc_port: Who | None
     server_port: Who | None
     role_door: Who | None
+    http: str = ""
+    """The HTTP requests that do or show the same, separated by commas (``rostra.agent.doors.http_counterparts``)."""
+    operation: Operation | None = None
+    """None: no rate limit applies. A stream counts once, when it is opened."""
 
     def at(self, listener: Listener) -> Who | None:
         """None: the listener does not offer the method."""
-        return dict(zip(Listener, self, strict=True))[listener]
+        return dict(zip(Listener, self[: len(Listener)], strict=True))[listener]
 
 
-def _everywhere(who: Who) -> Row:
-    return Row(who, who, who)
+def _everywhere(who: Who, http: str = "", operation: Operation | None = None) -> Row:
+    return Row(who, who, who, http, operation)
 
 
-def _on_node(who: Who) -> Row:
-    return Row(who, None, who)
+def _on_node(who: Who, http: str) -> Row:
+    return Row(who, None, who, http)
 
 
 def _or_token(peer: Peer, right: str) -> Only:
@@ -91,6 +97,11 @@ def _or_token(peer: Peer, right: str) -> Only:
 
 
 SERVER: Final = Only(Peer.SERVER)
+READ, WRITE, OPERATOR = Operation.READ, Operation.WRITE, Operation.OPERATOR
+BY_REQUEST: Final = ""
+"""The HTTP requests depend on the message. A function in ``http_counterparts`` finds them."""
+_SESSIONS: Final = "GET /v1/session/list, GET /v1/session/info/*, GET /v1/session/node/*"
+_TTL: Final = "PUT /v1/agent/check/update/*, PUT /v1/agent/check/pass/*, PUT /v1/agent/check/warn/*, PUT /v1/agent/check/fail/*"
 
 _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     "rostra.v1.RaftService": {
@@ -114,11 +125,11 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
     },
     "rostra.v1.GossipService": {
         # Every agent gets members, coordinates and events by gossip, so an agent's certificate reads nothing new.
-        "GetStatus": Row(Token("agent:read"), None, Only(Peer.AGENT)),
-        "ListMembers": Row(Token("node:read"), None, Only(Peer.AGENT)),
-        "WatchMembers": Row(Token("node:read on all"), None, Only(Peer.AGENT)),
-        "ListCoordinates": Row(Token("node:read"), None, Only(Peer.AGENT)),
-        "WatchUserEvents": Row(Token("event:read on all"), None, Only(Peer.AGENT)),
+        "GetStatus": Row(Token("agent:read"), None, Only(Peer.AGENT), "GET /v1/agent/self"),
+        "ListMembers": Row(Token("node:read"), None, Only(Peer.AGENT), "GET /v1/agent/members"),
+        "WatchMembers": Row(Token("node:read on all"), None, Only(Peer.AGENT), "GET /v1/agent/members"),
+        "ListCoordinates": Row(Token("node:read"), None, Only(Peer.AGENT), "GET /v1/coordinate/nodes, GET /v1/coordinate/datacenters"),
+        "WatchUserEvents": Row(Token("event:read on all"), None, Only(Peer.AGENT), "GET /v1/event/list"),
         "Join": Row(None, None, _or_token(Peer.NODE, "agent:write")),
         "Leave": Row(None, None, _or_token(Peer.NODE, "agent:write")),
         "SetTags": Row(None, None, _or_token(Peer.NODE, "agent:write")),
@@ -130,117 +141,123 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "SendUserEvent": Row(None, None, Only(Peer.NODE)),
     },
     "rostra.v1.CatalogService": {
-        "Register": _everywhere(Token("node:write, service:write")),
-        "Deregister": _everywhere(Token("node:write or service:write")),
-        "ListDatacenters": _everywhere(Anybody("clients look for datacenters before they have a token")),
-        "GetAutopilot": _everywhere(Token("operator:read")),
-        "SetAutopilot": _everywhere(Token("operator:write")),
-        "GetServers": _everywhere(Token("operator:read")),
-        "RemoveServer": _everywhere(Token("operator:write")),
-        "HandOverLeadership": _everywhere(Token("operator:write")),
-        "AuthorizeOperation": _everywhere(Token("keyring:read")),
-        "UpdateCoordinate": _everywhere(Token("node:write")),
-        "ListNodeCoordinates": _everywhere(Token("node:read")),
-        "FireEvent": _everywhere(Token("event:write")),
-        "ListNodes": _everywhere(Token("node:read")),
-        "ListServices": _everywhere(Token("service:read")),
-        "ListServiceInstances": _everywhere(Token("node:read, service:read")),
-        "ListNodeServices": _everywhere(Token("node:read, service:read")),
-        "ListChecks": _everywhere(Token("node:read, service:read")),
+        "Register": _everywhere(Token("node:write, service:write"), "PUT /v1/catalog/register", WRITE),
+        "Deregister": _everywhere(Token("node:write or service:write"), "PUT /v1/catalog/deregister", WRITE),
+        "ListDatacenters": _everywhere(
+            Anybody("clients look for datacenters before they have a token"), "GET /v1/catalog/datacenters, GET /v1/coordinate/datacenters"
+        ),
+        "GetAutopilot": _everywhere(Token("operator:read"), "GET /v1/operator/autopilot/*", OPERATOR),
+        "SetAutopilot": _everywhere(Token("operator:write"), "PUT /v1/operator/autopilot/configuration", OPERATOR),
+        "GetServers": _everywhere(Token("operator:read"), "GET /v1/operator/raft/configuration", OPERATOR),
+        "RemoveServer": _everywhere(Token("operator:write"), "DELETE /v1/operator/raft/peer", OPERATOR),
+        "HandOverLeadership": _everywhere(Token("operator:write"), "POST /v1/operator/raft/transfer-leader", OPERATOR),
+        "AuthorizeOperation": _everywhere(Token("keyring:read"), "PUT /v1/operator/keyring, PUT /v1/agent/force-leave/*", OPERATOR),
+        "UpdateCoordinate": _everywhere(Token("node:write"), "PUT /v1/coordinate/update", WRITE),
+        "ListNodeCoordinates": _everywhere(Token("node:read"), "GET /v1/coordinate/nodes"),
+        "FireEvent": _everywhere(Token("event:write"), "PUT /v1/event/fire/*", WRITE),
+        "ListNodes": _everywhere(Token("node:read"), "GET /v1/catalog/nodes", READ),
+        "ListServices": _everywhere(Token("service:read"), "GET /v1/catalog/services", READ),
+        "ListServiceInstances": _everywhere(Token("node:read, service:read"), "GET /v1/catalog/service/*, GET /v1/health/service/*", READ),
+        "ListNodeServices": _everywhere(Token("node:read, service:read"), "GET /v1/catalog/node/*, GET /v1/catalog/node-services/*", READ),
+        "ListChecks": _everywhere(
+            Token("node:read, service:read"), "GET /v1/health/node/*, GET /v1/health/checks/*, GET /v1/health/state/*", READ
+        ),
     },
     "rostra.v1.CatalogStreamService": {
-        "Write": _everywhere(Token("the rights of each command")),
-        "Watch": _everywhere(Token("the rights to read each topic")),
-        "GetBarrier": _everywhere(Anybody("it returns only an index of the log")),
+        "Write": _everywhere(Token("the rights of each command"), BY_REQUEST),
+        "Watch": _everywhere(Token("the rights to read each topic"), BY_REQUEST),
+        "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
     },
     "rostra.v1.SnapshotService": {
-        "SaveSnapshot": _everywhere(Token("acl:write")),
-        "RestoreSnapshot": _everywhere(Token("acl:write")),
+        "SaveSnapshot": _everywhere(Token("acl:write"), "GET /v1/snapshot", OPERATOR),
+        "RestoreSnapshot": _everywhere(Token("acl:write"), "PUT /v1/snapshot", OPERATOR),
     },
     "rostra.v1.KeyValueService": {
-        "GetKeys": _everywhere(Token("key:read")),
-        "ListKeyValues": _everywhere(Token("key:read")),
-        "WatchKeys": _everywhere(Token("key:read")),
-        "PutKey": _everywhere(Token("key:write")),
-        "DeleteKeys": _everywhere(Token("key:write")),
-        "Transact": _everywhere(Token("the rights of each operation")),
-        "StreamTransaction": _everywhere(Token("the rights of each operation")),
+        "GetKeys": _everywhere(Token("key:read"), BY_REQUEST, READ),
+        "ListKeyValues": _everywhere(Token("key:read"), BY_REQUEST, READ),
+        "WatchKeys": _everywhere(Token("key:read"), BY_REQUEST, READ),
+        "PutKey": _everywhere(Token("key:write"), BY_REQUEST, WRITE),
+        "DeleteKeys": _everywhere(Token("key:write"), BY_REQUEST, WRITE),
+        "Transact": _everywhere(Token("the rights of each operation"), "PUT /v1/txn", WRITE),
+        "StreamTransaction": _everywhere(Token("the rights of each operation"), "PUT /v1/txn", WRITE),
     },
     "rostra.v1.SessionService": {
-        "CreateSession": _everywhere(Token("session:write")),
-        "DestroySession": _everywhere(Token("session:write")),
-        "RenewSession": _everywhere(Token("session:write")),
-        "RenewSessions": _everywhere(Token("session:write")),
-        "ListSessions": _everywhere(Token("session:read")),
-        "Elect": _everywhere(Token("session:write, key:write")),
+        "CreateSession": _everywhere(Token("session:write"), "PUT /v1/session/create", WRITE),
+        "DestroySession": _everywhere(Token("session:write"), "PUT /v1/session/destroy/*", WRITE),
+        "RenewSession": _everywhere(Token("session:write"), "PUT /v1/session/renew/*"),
+        "RenewSessions": _everywhere(Token("session:write"), "PUT /v1/session/renew/*"),
+        "ListSessions": _everywhere(Token("session:read"), _SESSIONS, READ),
+        "Elect": _everywhere(Token("session:write, key:write"), BY_REQUEST, WRITE),
     },
     "rostra.v1.RegistrationService": {
-        "RegisterProgram": _everywhere(Token("the rights to register the program")),
+        "RegisterProgram": _everywhere(
+            Token("the rights to register the program"), "PUT /v1/catalog/register, PUT /v1/catalog/deregister, PUT /v1/session/create"
+        ),
     },
     "rostra.v1.QueryService": {
-        "CreateQuery": _everywhere(Token("query:write")),
-        "UpdateQuery": _everywhere(Token("query:write")),
-        "DeleteQuery": _everywhere(Token("query:write")),
-        "ListQueries": _everywhere(Token("query:read")),
-        "ExplainQuery": _everywhere(Token("query:read")),
-        "ExecuteQuery": _everywhere(Token("node:read, service:read")),
+        "CreateQuery": _everywhere(Token("query:write"), "POST /v1/query", WRITE),
+        "UpdateQuery": _everywhere(Token("query:write"), "PUT /v1/query/*", WRITE),
+        "DeleteQuery": _everywhere(Token("query:write"), "DELETE /v1/query/*", WRITE),
+        "ListQueries": _everywhere(Token("query:read"), "GET /v1/query/*", READ),
+        "ExplainQuery": _everywhere(Token("query:read"), "GET /v1/query/*", READ),
+        "ExecuteQuery": _everywhere(Token("node:read, service:read"), "GET /v1/query/*", READ),
     },
     "rostra.v1.ConsoleService": {
-        "GetOverview": _everywhere(Token("the rights to read each record")),
-        "ListServiceHealth": _everywhere(Token("node:read, service:read")),
-        "ListNodeHealth": _everywhere(Token("node:read, service:read")),
-        "ListInstances": _everywhere(Token("node:read, service:read")),
-        "ListChanges": _everywhere(Token("the rights to read each record")),
-        "GetServiceHistory": _everywhere(Token("node:read, service:read")),
-        "GetNodeImpact": _everywhere(Token("the rights to read each record")),
-        "ListLocks": _everywhere(Token("key:read, session:read")),
-        "Find": _everywhere(Token("the rights to read each record")),
+        "GetOverview": _everywhere(Token("the rights to read each record"), "GET /v1/console/now", READ),
+        "ListServiceHealth": _everywhere(Token("node:read, service:read"), "GET /v1/console/services", READ),
+        "ListNodeHealth": _everywhere(Token("node:read, service:read"), "GET /v1/console/nodes", READ),
+        "ListInstances": _everywhere(Token("node:read, service:read"), "GET /v1/console/instances", READ),
+        "ListChanges": _everywhere(Token("the rights to read each record"), "GET /v1/console/changes", READ),
+        "GetServiceHistory": _everywhere(Token("node:read, service:read"), "GET /v1/console/history", READ),
+        "GetNodeImpact": _everywhere(Token("the rights to read each record"), "GET /v1/console/impact", READ),
+        "ListLocks": _everywhere(Token("key:read, session:read"), "GET /v1/console/locks", READ),
+        "Find": _everywhere(Token("the rights to read each record"), "GET /v1/console/find", READ),
     },
     "rostra.v1.AclService": {
-        "BootstrapAcl": _everywhere(Anybody("it makes the first token, once")),
-        "BootstrapAclWithSecret": _everywhere(Anybody("it makes the first token, once")),
-        "ResolveAclToken": _everywhere(Anybody("the holder of a secret may know what it allows")),
-        "LoginAcl": _everywhere(Anybody("the credentials of another system are the right")),
-        "LogoutAcl": _everywhere(Anybody("it removes the token that calls it")),
-        "ExplainAcl": _everywhere(Anybody("it tells callers their own rights; those of others need acl:read")),
-        "GetAclRecord": _everywhere(Token("acl:read")),
-        "ListAclRecords": _everywhere(Token("acl:read")),
-        "SetAclRecord": _everywhere(Token("acl:write")),
-        "CloneAclToken": _everywhere(Token("acl:write")),
-        "DeleteAclRecord": _everywhere(Token("acl:write")),
+        "BootstrapAcl": _everywhere(Anybody("it makes the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
+        "BootstrapAclWithSecret": _everywhere(Anybody("it makes the first token, once"), "PUT /v1/acl/bootstrap", WRITE),
+        "ResolveAclToken": _everywhere(Anybody("the holder of a secret may know what it allows"), "GET /v1/acl/token/self"),
+        "LoginAcl": _everywhere(Anybody("the credentials of another system are the right"), "POST /v1/acl/login", WRITE),
+        "LogoutAcl": _everywhere(Anybody("it removes the token that calls it"), "POST /v1/acl/logout", WRITE),
+        "ExplainAcl": _everywhere(Anybody("it tells callers their own rights; those of others need acl:read"), "PUT /v1/acl/explain", READ),
+        "GetAclRecord": _everywhere(Token("acl:read"), BY_REQUEST, READ),
+        "ListAclRecords": _everywhere(Token("acl:read"), BY_REQUEST, READ),
+        "SetAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
+        "CloneAclToken": _everywhere(Token("acl:write"), "PUT /v1/acl/token/*", WRITE),
+        "DeleteAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
     },
     "rostra.v1.AclReplicationService": {
-        "WatchAclRecords": _everywhere(Token("acl:read; acl:write for tokens")),
-        "GetAclReplication": _everywhere(Anybody("it returns no records")),
+        "WatchAclRecords": _everywhere(Token("acl:read; acl:write for tokens"), "GET /v1/acl/*"),
+        "GetAclReplication": _everywhere(Anybody("it returns no records"), "GET /v1/acl/replication"),
     },
     "rostra.v1.AgentService": {
-        "GetSelf": _on_node(Token("agent:read")),
-        "GetHost": _on_node(Token("operator:read")),
-        "RegisterService": _on_node(Token("service:write")),
-        "DeregisterService": _on_node(Token("service:write")),
-        "ListLocalServices": _on_node(Token("service:read")),
-        "WaitForLocalService": _on_node(Token("service:read")),
-        "RegisterCheck": _on_node(Token("node:write or service:write")),
-        "DeregisterCheck": _on_node(Token("node:write or service:write")),
-        "ListLocalChecks": _on_node(Token("node:read or service:read")),
-        "UpdateTtl": _on_node(Token("node:write or service:write")),
-        "SetMaintenance": _on_node(Token("node:write or service:write")),
-        "Join": _on_node(Token("agent:write")),
-        "Leave": _on_node(Token("agent:write")),
-        "ForceLeave": _on_node(Token("operator:write")),
-        "Reload": _on_node(Token("agent:write")),
-        "SetToken": _on_node(Token("agent:write")),
-        "StreamLogs": _on_node(Token("agent:read")),
+        "GetSelf": _on_node(Token("agent:read"), "GET /v1/agent/self"),
+        "GetHost": _on_node(Token("operator:read"), "GET /v1/agent/host"),
+        "RegisterService": _on_node(Token("service:write"), "PUT /v1/agent/service/register"),
+        "DeregisterService": _on_node(Token("service:write"), "PUT /v1/agent/service/deregister/*"),
+        "ListLocalServices": _on_node(Token("service:read"), "GET /v1/agent/services, GET /v1/agent/service/*"),
+        "WaitForLocalService": _on_node(Token("service:read"), "GET /v1/agent/service/*"),
+        "RegisterCheck": _on_node(Token("node:write or service:write"), "PUT /v1/agent/check/register"),
+        "DeregisterCheck": _on_node(Token("node:write or service:write"), "PUT /v1/agent/check/deregister/*"),
+        "ListLocalChecks": _on_node(Token("node:read or service:read"), "GET /v1/agent/checks"),
+        "UpdateTtl": _on_node(Token("node:write or service:write"), _TTL),
+        "SetMaintenance": _on_node(Token("node:write or service:write"), BY_REQUEST),
+        "Join": _on_node(Token("agent:write"), "PUT /v1/agent/join/*"),
+        "Leave": _on_node(Token("agent:write"), "PUT /v1/agent/leave"),
+        "ForceLeave": _on_node(Token("operator:write"), "PUT /v1/agent/force-leave/*"),
+        "Reload": _on_node(Token("agent:write"), "PUT /v1/agent/reload"),
+        "SetToken": _on_node(Token("agent:write"), "PUT /v1/agent/token/*"),
+        "StreamLogs": _on_node(Token("agent:read"), "GET /v1/agent/monitor"),
     },
     "rostra.v1.EventService": {
-        "WatchEvents": _on_node(Token("event:read")),
+        "WatchEvents": _on_node(Token("event:read"), "GET /v1/event/list"),
     },
     "rostra.v1.DnsService": {
-        "Query": _on_node(Anybody("the agent's token for DNS decides, as on the DNS port")),
-        "Explain": _on_node(Token("node:read, service:read")),
+        "Query": _on_node(Anybody("the agent's token for DNS decides, as on the DNS port"), "GET /dns-query"),
+        "Explain": _on_node(Token("node:read, service:read"), "GET /v1/console/instances"),
     },
     "envoy.service.discovery.v3.AggregatedDiscoveryService": {
-        "StreamAggregatedResources": _on_node(Token("node:read, service:read")),
+        "StreamAggregatedResources": _on_node(Token("node:read, service:read"), "GET /v1/health/service/*"),
     },
     "grpc.health.v1.Health": {
         "Check": _everywhere(Anybody("load balancers have no token")),

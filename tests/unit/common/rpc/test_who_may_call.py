@@ -22,7 +22,7 @@ def test_every_method_of_every_contract_has_a_row_and_every_row_a_method() -> No
 
 
 def test_health_and_reflection_are_open_because_every_door_serves_them_itself() -> None:
-    own = [who for path, row in ROWS.items() if path.startswith("/grpc.") and not path.endswith("/List") for who in row]
+    own = [who for path, row in ROWS.items() if path.startswith("/grpc.") and not path.endswith("/List") for who in row[:3]]
     assert len(own) == 9
     assert all(isinstance(who, Anybody) for who in own)
 
