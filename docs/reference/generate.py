@@ -13,7 +13,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from unittest.mock import MagicMock
 
 import msgspec
 from google.protobuf.descriptor_pb2 import FileDescriptorProto, FileDescriptorSet
@@ -34,17 +34,19 @@ from rostra.common.telemetry.consul_names import PEER, prometheus_name
 from rostra.common.telemetry.runtime import RUNTIME
 from rostra.common.tls.expiry_watch import TLS
 from rostra.consensus.service.metrics import RAFT
-from rostra.gateway.api.base.request_rights import RIGHTS
 from rostra.gateway.api.base.route import Route
+from rostra.gateway.console.endpoints import DESCRIPTIONS as CONSOLE_DESCRIPTIONS
 from rostra.gateway.http.request import READ_PARAMETERS
-from rostra.gateway.openapi import CONSOLE, CONSOLE_DESCRIPTIONS, DESCRIPTIONS
+from rostra.gateway.openapi import DESCRIPTIONS
 from rostra.gateway.routes import build_table
 from rostra.gateway.server.unserved import UNSERVED
+from rostra.gateway.settings import GatewaySettings
 
 HERE = Path(__file__).resolve().parent
 PROTO = HERE.parents[1] / "proto"
 SUPPORT = {Support.WORKS: "", Support.HARMLESS: "**Accepted, without effect**", Support.REFUSED: "**Refused at start**"}
 AREAS = {"/": "The API about itself", "/v1/openapi.json": "The API about itself", "/dns-query": "DNS over HTTPS"}
+FIRST_AREAS = ("Catalog", "Health", "Kv", "Session", "The API about itself", "Openapi.html", "DNS over HTTPS", "Coordinate", "Txn")
 SERVICE, METHOD = 6, 2  # field numbers in FileDescriptorProto and ServiceDescriptorProto, of which a comment's path is made
 
 Page = Iterator[str]
@@ -128,10 +130,9 @@ def http() -> Page:
         "Consul's paths, parameters, bodies and answers, on port 8500. A running agent describes itself at `/v1/openapi.json` "
         "(OpenAPI 3.1), with the schema of every body. What differs on purpose is in [differences](../differences.md)."
     )
-    nothing: Any = _Nothing()
-    routes = build_table(nothing).routes
-    areas: dict[str, list[Route]] = {}
-    for route in routes:
+    served, _ = build_table(MagicMock(), GatewaySettings())
+    areas: dict[str, list[Route]] = {area: [] for area in FIRST_AREAS}
+    for route in served.routes:
         areas.setdefault(AREAS.get(route.path) or route.path.split("/")[2].capitalize(), []).append(route)
     for area, found in areas.items():
         yield f"## {area}"
@@ -145,22 +146,12 @@ def http() -> Page:
     yield "## Parameters"
     yield f"Where the tables say *reading*, a request takes {', '.join(map(code, READ_PARAMETERS))}."
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in DESCRIPTIONS.items()])
-    yield f"Of `{CONSOLE}`:"
+    yield "Of `/v1/console/`:"
     yield table(("parameter", "meaning"), [(code(name), cell(text)) for name, text in CONSOLE_DESCRIPTIONS.items()])
     yield "## Not served yet"
     yield "These answer 501 with a text, never 404, which clients take for an absent key."
     yield "Without access control, `/v1/acl` and `/v1/agent/token` answer 401 `ACL support disabled`."
     yield table(("path and all below it", "what it is for"), [(code(path), cell(text)) for path, text in UNSERVED.items()])
-
-
-class _Nothing:
-    """Stands for every handler: only the table is read."""
-
-    def __getattr__(self, name: str) -> _Nothing:
-        return self
-
-    def __call__(self, *_: object, **__: object) -> _Nothing:
-        return self
 
 
 def _route(route: Route) -> Sequence[str]:
@@ -172,7 +163,7 @@ def _route(route: Route) -> Sequence[str]:
 
 
 def _rights(route: Route) -> str:
-    rights = RIGHTS[f"{route.method} {route.path}"]
+    rights = route.rights
     needed = [code(f"{right.resource}:{right.level.word}") for right in rights if not right.hides]
     hiding = [code(f"{right.resource}:{right.level.word}") for right in rights if right.hides]
     text = (" or " if any(right.either for right in rights) else " ").join(needed)

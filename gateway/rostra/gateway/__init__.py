@@ -8,7 +8,7 @@ Each folder imports only those above it:
 ``console``  ``/v1/console`` and the web console
 ``server``   sockets and connections, and the way of a request to its endpoint
 
-``routes``   the table of all endpoints
-``openapi``  the API description, and the page at ``/``; with its ``responses``
+``routes``   collects the routes that ``api`` and ``console`` export
+``openapi``  the API description, and the page at ``/``
 ``role``     builds the gateway from its ``settings``; ``metrics`` has its Prometheus metrics
 """

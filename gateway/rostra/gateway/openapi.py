@@ -5,27 +5,33 @@ from __future__ import annotations
 import asyncio
 import html
 import re
-from collections.abc import Iterable, Mapping, Sequence, Set
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
-from rostra.gateway.api.base.route import JSON_TYPE, Route, Table
+from rostra.common.rpc.rates import Operation
+from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.route import LARGE_BODY, TEXT_TYPE, Rated, Route, Table
 from rostra.gateway.console.parameters import KINDS, ORDERS, STATES
 from rostra.gateway.http.answer import VARY, Answer, json_answer
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import Request
-from rostra.gateway.responses import describe_responses
+from rostra.version import VERSION
 
+HTML_TYPE: Final = "text/html"
+_REFUSALS: Final = {
+    400: "The request is invalid; the text gives the reason.",
+    403: "The configuration of the agent forbids the request.",
+    429: "A limit is reached.",
+    500: "The request cannot be answered now: No cluster leader, No path to datacenter, …",
+}
+"""The statuses that every route has."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys"}
 )
 _MANY: Final = frozenset({"tag", "node-meta"})
-_REQUIRED: Final = frozenset({"enable", "dns"})
-CONSOLE: Final = "/v1/console/"
-_REQUIRED_OF: Final = {f"{CONSOLE}find": {"q"}, f"{CONSOLE}history": {"service"}, f"{CONSOLE}impact": {"node"}, f"{CONSOLE}watch": {"list"}}
-_EITHER: Final = frozenset({f"{CONSOLE}instances"})
-"""Paths that need one of two parameters."""
 DESCRIPTIONS: Final = {
     "dc": "Datacenter. Default: that of the agent.",
     "stale": "Answer at once from this agent's view, even without a leader.",
@@ -57,25 +63,6 @@ DESCRIPTIONS: Final = {
     "release": "Session ID: give the lock of this session back.",
 }
 
-CONSOLE_DESCRIPTIONS: Final = {
-    "q": "Text that a row must contain in its name, address, tags or metadata, compared without case.",
-    "state": "List only rows in this state: passing, warning, critical or maintenance.",
-    "tag": "List only rows with this tag.",
-    "sort": "Order of the rows: worst (the default), name or latest.",
-    "after": "Continue a list: `next` of its last answer.",
-    "before": "Continue the list of changes: `next` of its last answer.",
-    "limit": "Largest number of rows: at most 1000, by default 200. Hits: at most 100, by default 10.",
-    "service": "Name of the service.",
-    "node": "Name of the node.",
-    "id": "Service ID of an instance.",
-    "since": "List only changes at or after this time, in milliseconds since 1970.",
-    "until": "List only changes before this time, in milliseconds since 1970.",
-    "last": "How far back, with a unit: 10m, 6h.",
-    "list": "The list to watch: now, services, nodes, instances, changes, locks or cluster. It takes the parameters of that list.",
-    "kind": "List only changes of this kind: node, service, check or key.",
-}
-"""Parameters of ``/v1/console`` that mean something else elsewhere, or are only there."""
-
 _CHOICES: Final[Mapping[str, Iterable[str]]] = {"state": STATES, "sort": ORDERS, "kind": KINDS}
 
 
@@ -103,14 +90,14 @@ def _operation(route: Route, bodies: Mapping[type, Any]) -> dict[str, Any]:
             *map(_path_parameter, re.findall(r"\{(\w+)\}", route.path)),
             *(_query_parameter(name, route) for name in route.parameters),
         ],
-        "responses": describe_responses(route),
+        "responses": _responses(route),
     }
     if route.body is not None:
         schema = {"type": "array", "items": bodies[route.body]} if route.is_list else bodies[route.body]
         is_required = not getattr(route.body, "is_optional", False)
         operation["requestBody"] = {"required": is_required, "content": {"application/json": {"schema": schema}}}
-    elif route.media_type != JSON_TYPE and route.method != "GET":
-        operation["requestBody"] = {"required": True, "content": {route.media_type: {"schema": {}}}}
+    elif route.body_type:
+        operation["requestBody"] = {"required": True, "content": {route.body_type: {"schema": {}}}}
     return operation
 
 
@@ -119,45 +106,58 @@ def _path_parameter(name: str) -> dict[str, Any]:
 
 
 def _query_parameter(name: str, route: Route) -> dict[str, Any]:
-    is_of_console = route.path.startswith(CONSOLE)
     schema: dict[str, Any] = {"type": "string"}
     if name == "index":
         schema = {"type": "integer", "minimum": 0}
-    elif is_of_console and name in _CHOICES:
+    elif name in _CHOICES and name in route.descriptions:
         schema["enum"] = list(filter(None, _CHOICES[name]))
-    elif name in _MANY and not is_of_console:
+    elif name in _MANY and name not in route.descriptions:
         schema = {"type": "array", "items": schema}
-    parameter = {"name": name, "in": "query", "required": name in _required(route), "schema": schema}
+    parameter = {"name": name, "in": "query", "required": tuple(route.needs_one_of) == (name,), "schema": schema}
     if name in _FLAGS:
         parameter["allowEmptyValue"] = True
-    descriptions = DESCRIPTIONS | CONSOLE_DESCRIPTIONS if is_of_console else DESCRIPTIONS
-    return parameter | ({"description": descriptions[name]} if name in descriptions else {})
+    description = route.descriptions.get(name) or DESCRIPTIONS.get(name)
+    return parameter | ({"description": description} if description else {})
 
 
-def _required(route: Route) -> Set[str]:
-    return _REQUIRED.intersection(route.parameters) | _REQUIRED_OF.get(route.path, set())
+def _responses(route: Route) -> dict[str, Any]:
+    """The responses by status. A test calls every route and compares its answers with these."""
+    refusals = {**_REFUSALS, **route.refusals}
+    if route.operation(b"") in (Operation.READ, Operation.WRITE):
+        refusals[503] = "The server's rate limit is reached."
+    if (route.body is not None or route.body_type) and not route.streams_body:
+        refusals |= LARGE_BODY
+    found = {status: {"description": text, "content": {TEXT_TYPE: {"schema": {"type": "string"}}}} for status, text in refusals.items()}
+    media_types = (*route.media_types, TEXT_TYPE) if route.verdicts else route.media_types
+    for status, text in {200: "Success.", **route.verdicts}.items():
+        found[status] = {"description": text, "content": {media_type: {"schema": {}} for media_type in media_types}}
+    return {str(status): found[status] for status in sorted(found)}
 
 
 class Pages:
-    """The endpoints that describe the API. Call ``describe_table`` once the table is complete, because the table contains them."""
+    """The endpoints that describe the table."""
 
-    def __init__(self) -> None:
-        self._describe = lambda: b"{}"
+    def __init__(self, table: Table) -> None:
+        self._table = table
         self._document = b""
-        self._pages: Mapping[str, bytes] = {}
 
-    def describe_table(self, table: Table, version: str) -> None:
-        self._describe = lambda: indent_json(msgspec.json.encode(describe(table, version)))
-        self._pages = {path: _page(table.routes, version, root) for path, root in (("/", "."), ("/v1/openapi.html", ".."))}
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, "GET", rights=NO_RIGHTS, rated=Rated.NEVER)
+        return [
+            route("/", "Lists the endpoints, as a web page. If the web console is on, browsers get that.", partial(self.front, "."),
+                  answers=(HTML_TYPE,)),
+            route("/v1/openapi.json", "Describes the API.", self.openapi, takes_pretty=False),
+            route("/v1/openapi.html", "Lists the endpoints, as a web page.", partial(self.front, ".."), answers=(HTML_TYPE,)),
+        ]  # fmt: skip
 
     async def openapi(self, _request: Request) -> Answer:
         """The first request makes the document: that takes tens of milliseconds, so a start does without, and the loop goes on."""
         if not self._document:
-            self._document = await asyncio.to_thread(self._describe)
+            self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(self._table, VERSION))))
         return json_answer(self._document)
 
-    async def front(self, request: Request) -> Answer:
-        return Answer(200, ((b"Content-Type", b"text/html; charset=utf-8"), VARY), self._pages[request.path])
+    async def front(self, root: str, _request: Request) -> Answer:
+        return Answer(200, ((b"Content-Type", b"text/html; charset=utf-8"), VARY), _page(self._table.routes, VERSION, root))
 
 
 def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
@@ -180,5 +180,5 @@ def _page(routes: Sequence[Route], version: str, root: str) -> bytes:
 def _linked(route: Route, root: str) -> str:
     """The path, as a link if a browser can open it without further parameters."""
     shown = f"<code>{html.escape(route.path)}</code>"
-    is_whole = route.method == "GET" and "{" not in route.path and not _required(route) and route.path not in _EITHER
+    is_whole = route.method == "GET" and "{" not in route.path and not route.needs_one_of
     return f'<a href="{root}{html.escape(route.path)}">{shown}</a>' if is_whole else shown

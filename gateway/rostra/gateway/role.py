@@ -8,47 +8,12 @@ import ssl
 from collections.abc import Mapping, Sequence
 
 from rostra.common.rpc.rates import Rates
-from rostra.gateway.api.acl.acl import AclEndpoints
-from rostra.gateway.api.acl.logins import LoginEndpoints
-from rostra.gateway.api.acl.questions import QuestionEndpoints
-from rostra.gateway.api.acl.templates import TemplateEndpoints
-from rostra.gateway.api.agent.agent import AgentEndpoints
-from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
-from rostra.gateway.api.agent.events import EventEndpoints
-from rostra.gateway.api.agent.local import LocalEndpoints
-from rostra.gateway.api.agent.metrics import Metrics
-from rostra.gateway.api.agent.tokens import AgentTokenEndpoint
-from rostra.gateway.api.base.upstreams import (
-    AclApi,
-    Backends,
-)
-from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
-from rostra.gateway.api.discovery.catalog import CatalogReads
-from rostra.gateway.api.discovery.datacenters import DatacenterReads
-from rostra.gateway.api.discovery.writes import CatalogWrites
-from rostra.gateway.api.kv.keys import KeyEndpoints
-from rostra.gateway.api.kv.sessions import SessionEndpoints
-from rostra.gateway.api.kv.transactions import TransactionEndpoint
-from rostra.gateway.api.operator.autopilot import AutopilotEndpoints
-from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
-from rostra.gateway.api.operator.keyring import KeyringEndpoints
-from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
-from rostra.gateway.api.operator.raft import RaftOperator
-from rostra.gateway.api.operator.snapshot import SnapshotEndpoints
-from rostra.gateway.api.operator.status import StatusReads
-from rostra.gateway.api.queries.queries import QueryEndpoints
-from rostra.gateway.console.endpoints import ConsoleEndpoints
-from rostra.gateway.console.lists import Lists
-from rostra.gateway.console.places import Places
-from rostra.gateway.console.situation import Situation
-from rostra.gateway.openapi import Pages
-from rostra.gateway.reads.reads import Reads
-from rostra.gateway.routes import AclRoutes, Endpoints, build_table
+from rostra.gateway.api.base.upstreams import Backends
+from rostra.gateway.routes import build_table
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.sockets import Sockets
 from rostra.gateway.settings import GatewaySettings, Limits
-from rostra.version import VERSION
 
 log = logging.getLogger("rostra.gateway")
 
@@ -62,77 +27,18 @@ class GatewayRole:
         self, backends: Backends, settings: GatewaySettings, tls: ssl.SSLContext | None = None, rates: Rates | None = None
     ) -> None:
         """With ``tls``, HTTPS is served too if ``settings`` has a port for it. After a change of ``rates``, call ``reload``."""
-        reader, writer, datacenters, callers = backends.reader, backends.writer, backends.datacenters, backends.callers
-        agent, gossip, raft, keys, acl, authorize = (
-            backends.agent,
-            backends.gossip,
-            backends.raft,
-            backends.keys,
-            backends.acl,
-            backends.authorize,
-        )
-        node_coordinates = NodeCoordinates(gossip, backends.coordinates, callers)
-        self._reads = reads = Reads(reader, node_coordinates, settings)
-        pages = Pages()
-        catalog = AllDatacenters(CatalogReads(reads, settings), datacenters, settings)
-        lists = Lists(backends.console, backends.dns, settings.datacenter)
-        endpoints = Endpoints(
-            catalog=catalog,
-            writes=CatalogWrites(writer, datacenters, settings),
-            agent=AgentEndpoints(agent, gossip, settings, callers, authorize),
-            local=LocalEndpoints(agent, reads.query_slots, settings),
-            events=EventEndpoints(backends.events, backends.event_sender, reads.query_slots, settings),
-            status=StatusReads(raft, datacenters, settings),
-            coordinates=CoordinateEndpoints(
-                gossip=gossip,
-                nodes=node_coordinates,
-                reader=reader,
-                datacenters=datacenters,
-                query_slots=reads.query_slots,
-                settings=settings,
-                callers=callers,
-            ),
-            datacenters=DatacenterReads(datacenters, settings),
-            keys=KeyEndpoints(keys, catalog, writer, datacenters, settings),
-            sessions=SessionEndpoints(backends.sessions, settings),
-            queries=QueryEndpoints(backends.queries, reads.query_slots, settings),
-            transactions=TransactionEndpoint(keys, reader, settings),
-            autopilot=AutopilotEndpoints(backends.autopilot, settings),
-            keyring=KeyringEndpoints(gossip, settings, callers, authorize),
-            raft=RaftOperator(raft, backends.servers_elsewhere, settings),
-            snapshot=SnapshotEndpoints(backends.snapshots, writer, settings),
-            metrics=Metrics(settings),
-            dns=DnsOverHttps(backends.dns),
-            console=ConsoleEndpoints(
-                lists,
-                Situation(
-                    lists,
-                    autopilot=backends.autopilot,
-                    gossip=gossip,
-                    reader=reader,
-                    datacenters=datacenters,
-                    settings=settings,
-                ),
-                Places(node_coordinates, gossip, reader, datacenters, settings),
-                settings,
-            ),
-            pages=pages,
-            acl=_acl_routes(acl, reads, settings) if acl is not None else None,
-            agent_token=AgentTokenEndpoint(agent) if acl is not None else None,
-        )
-        self.table = build_table(endpoints)
-        pages.describe_table(self.table, VERSION)
+        self.table, self._reads = build_table(backends, settings)
         guard = Guard(
             settings.node_name,
-            callers,
+            backends.callers,
             backends.default_token,
-            is_on=acl is not None,
+            is_on=backends.acl is not None,
             datacenter=settings.datacenter,
-            datacenters=datacenters,
+            datacenters=backends.datacenters,
         )
-        self.door = Door(self.table, reads, keys, writer, settings, guard, rates)
-        if callers is not None:
-            callers.on_switch = self._forget_reads
+        self.door = Door(self.table, self._reads, backends.keys, backends.writer, settings, guard, rates)
+        if backends.callers is not None:
+            backends.callers.on_switch = self._forget_reads
         self._sockets = Sockets(self.door, settings, tls)
         self._started = False
 
@@ -177,12 +83,3 @@ class GatewayRole:
     async def stop(self) -> None:
         self._started = False
         await self._sockets.stop()
-
-
-def _acl_routes(acl: AclApi, reads: Reads, settings: GatewaySettings) -> AclRoutes:
-    return AclRoutes(
-        records=AclEndpoints(acl, reads.query_slots, settings),
-        logins=LoginEndpoints(acl, settings),
-        questions=QuestionEndpoints(acl, settings),
-        templates=TemplateEndpoints(acl, settings),
-    )

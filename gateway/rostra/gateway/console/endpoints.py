@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from typing import Final, TypeAlias
 
 from rostra.common.access.caller import unrestricted
 from rostra.common.access.levels import Resource
 from rostra.common.role_clients.catalog import ReadOptions
+from rostra.gateway.api.base.rights import READ, SEE_KEYS, SEE_NODES, SEE_SERVICES, SEE_SESSIONS, Right
+from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Handler, Route
+from rostra.gateway.api.base.subject import Context, Subject
+from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.events import gzipped, plain
 from rostra.gateway.console.hidden import filter_headers
 from rostra.gateway.console.lists import AT_ONCE, Lists
@@ -19,10 +23,7 @@ from rostra.gateway.console.situation import Situation
 from rostra.gateway.console.watch import Watches
 from rostra.gateway.http.answer import VARY, Answer, Header, StreamedAnswer
 from rostra.gateway.http.compression import GZIP, accepts_gzip
-from rostra.gateway.http.encoding import encode_json
-from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import Parameters, Request
-from rostra.gateway.settings import GatewaySettings
 
 EVENT_STREAM: Final = "text/event-stream"
 STREAM_HEADERS: Final[tuple[Header, ...]] = (
@@ -33,16 +34,37 @@ STREAM_HEADERS: Final[tuple[Header, ...]] = (
 )
 SHARED: Final = ("dc", "q", "state", "tag", "sort", "after", "limit", "service", "node", "id", "since", "until", "last", "kind", "before")
 """The parameters that decide about the answer of a list, besides the rights of the token."""
-READ: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
+SHOWN: Final = (Resource.KEY, Resource.NODE, Resource.OPERATOR, Resource.SERVICE, Resource.SESSION)
+DESCRIPTIONS: Final = {
+    "q": "Text that a row must contain in its name, address, tags or metadata, compared without case.",
+    "state": "List only rows in this state: passing, warning, critical or maintenance.",
+    "tag": "List only rows with this tag.",
+    "sort": "Order of the rows: worst (the default), name or latest.",
+    "after": "Continue a list: `next` of its last answer.",
+    "before": "Continue the list of changes: `next` of its last answer.",
+    "limit": "Largest number of rows: at most 1000, by default 200. Hits: at most 100, by default 10.",
+    "service": "Name of the service.",
+    "node": "Name of the node.",
+    "id": "Service ID of an instance.",
+    "since": "List only changes at or after this time, in milliseconds since 1970.",
+    "until": "List only changes before this time, in milliseconds since 1970.",
+    "last": "How far back, with a unit: 10m, 6h.",
+    "list": "The list to watch: now, services, nodes, instances, changes, locks or cluster. It takes the parameters of that list.",
+    "kind": "List only changes of this kind: node, service, check or key.",
+}
+"""Parameters of ``/v1/console`` that mean something else elsewhere, or are only there."""
 
 Source: TypeAlias = Callable[[Request, ReadOptions], Awaitable[Fields]]
 
 
-class ConsoleEndpoints:
-    """Each public attribute is an endpoint."""
+class ConsoleEndpoints(Subject):
+    """The lists, each as one answer and some as a stream."""
 
-    def __init__(self, lists: Lists, situation: Situation, places: Places, settings: GatewaySettings) -> None:
-        self._settings = settings
+    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+        super().__init__(context)
+        self._lists = lists = Lists(context.backends.console, context.backends.dns, context.settings.datacenter)
+        self._situation = situation = Situation(context, lists)
+        self._places = Places(context, nodes)
         self._watches = Watches()
         self._watched: Mapping[str, Source] = {
             "now": situation.now,
@@ -53,17 +75,37 @@ class ConsoleEndpoints:
             "locks": lists.locks,
             "cluster": situation.cluster,
         }
-        self.now = self._show(situation.now)
-        self.services = self._show(lists.services)
-        self.nodes = self._show(lists.nodes)
-        self.instances = self._show(lists.instances)
-        self.changes = self._show(lists.changes)
-        self.history = self._show(lists.history)
-        self.impact = self._show(lists.impact)
-        self.locks = self._show(lists.locks)
-        self.find = self._show(lists.find)
-        self.cluster = self._show(situation.cluster)
-        self.coordinates = places.coordinates
+
+    def routes(self) -> Sequence[Route]:
+        """Names are in the query, because a path cannot have every name (``request.clean_path``)."""
+        route = partial(Route, "GET", checks=DEFAULT_PLACE, refusals=OLD_SERVERS, descriptions=DESCRIPTIONS)
+        lists, situation, show = self._lists, self._situation, self._show
+        rows = ("dc", "q", "state", "tag", "sort", "after", "limit")
+        services, nodes, operator = (SEE_SERVICES, SEE_NODES), (SEE_NODES, SEE_SERVICES), Right(Resource.OPERATOR, READ, hides=True)
+        return [
+            route("/v1/console/now", "Shows what is wrong, the worst first, and the last changes.", show(situation.now),
+                  (*services, SEE_KEYS), ("dc",)),
+            route("/v1/console/services", "Lists the services with their state.", show(lists.services), services, rows),
+            route("/v1/console/nodes", "Lists the nodes with their state.", show(lists.nodes), nodes, (*rows, "node")),
+            route("/v1/console/instances", "Lists the instances of a service or a node, and says of each whether it is in DNS.",
+                  show(lists.instances), services, (*rows, "service", "node", "id"), needs_one_of=("service", "node")),
+            route("/v1/console/changes", "Lists what changed, the newest first.", show(lists.changes), (*nodes, SEE_KEYS),
+                  ("dc", "since", "until", "last", "kind", "q", "service", "node", "before", "limit")),
+            route("/v1/console/history", "Shows the state of a service or an instance over time.", show(lists.history), services,
+                  ("dc", "service", "node", "id", "last"), needs_one_of=("service",)),
+            route("/v1/console/impact", "Shows what would be left of each service without a node.", show(lists.impact), nodes,
+                  ("dc", "node"), needs_one_of=("node",)),
+            route("/v1/console/locks", "Lists the locked keys with the sessions that hold them.", show(lists.locks),
+                  (SEE_KEYS, SEE_SESSIONS), ("dc", "q", "after", "limit")),
+            route("/v1/console/find", "Finds services, nodes, addresses, tags and keys.", show(lists.find), (*services, SEE_KEYS),
+                  ("dc", "q", "limit"), needs_one_of=("q",)),
+            route("/v1/console/cluster", "Shows how the servers are, and how many may fail.", show(situation.cluster), (operator,),
+                  ("dc",)),
+            route("/v1/console/coordinates", "Lists the network coordinates of the nodes, in short.", self._places.coordinates,
+                  (SEE_NODES,), ("dc",)),
+            route("/v1/console/watch", "Streams a list and its changes, as server-sent events.", self.watch,
+                  (*services, SEE_KEYS, SEE_SESSIONS, operator), ("list", *SHARED), needs_one_of=("list",), answers=(EVENT_STREAM,)),
+        ]  # fmt: skip
 
     async def watch(self, request: Request) -> StreamedAnswer:
         """Streams one of the lists. A mistake in its parameters is answered as by the list itself."""
@@ -75,18 +117,18 @@ class ConsoleEndpoints:
         # Only the servers know whether the names of keys need the right to list them.
         listable = caller.permissions.listable_set() if name in ("now", "changes", "locks") else ""
         unchecked = request.secret if caller is unrestricted() else ""  # only the catalog knows what this token may see
-        question = name, _shared(request.parameters), caller.visible_set(*READ), listable, unchecked
+        question = name, _shared(request.parameters), caller.visible_set(*SHOWN), listable, unchecked
         events = await self._watches.stream(name, question, partial(source, request), request.rights)
         if accepts_gzip(request.headers.get("accept-encoding", "")):
             return StreamedAnswer((GZIP, *STREAM_HEADERS), gzipped(events))
         return StreamedAnswer(STREAM_HEADERS, plain(events))
 
-    def _show(self, source: Source) -> Callable[[Request], Awaitable[Answer]]:
+    def _show(self, source: Source) -> Handler:
         """The endpoint that shows the result of ``source`` as JSON."""
 
         async def show(request: Request) -> Answer:
             fields = await source(request, AT_ONCE)
-            return render_encoded(request, encode_json(fields), self._settings, headers=filter_headers(fields["hidden"]))
+            return self._json(request, fields, filter_headers(fields["hidden"]))
 
         return show
 

@@ -17,15 +17,14 @@ from rostra.common.model.topics import NODES
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.common.views.reader import Reader
 from rostra.errors import NoPath
-from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.upstreams import GossipApi
+from rostra.gateway.api.base.remote_datacenters import no_path
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.console.hidden import filter_headers, hidden_from
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
 """Metadata that names the place of a node; the first that a node has counts."""
@@ -43,21 +42,16 @@ class PlaceRecord(Struct):
     adjustment: float
 
 
-class Places:
+class Places(Subject):
     """The one endpoint."""
 
-    def __init__(
-        self, nodes: NodeCoordinates, gossip: GossipApi, reader: Reader, datacenters: Datacenters, settings: GatewaySettings
-    ) -> None:
+    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+        super().__init__(context)
         self._nodes = nodes
-        self._gossip = gossip
-        self._reader = reader
-        self._datacenters = datacenters
-        self._settings = settings
 
     async def coordinates(self, request: Request) -> Answer:
         """The nodes that have a coordinate and that the token may see, in order of name."""
-        datacenter, caller = other_datacenter(request.parameters.get("dc"), self._settings.datacenter), request.rights.caller
+        datacenter, caller = self._other(request), request.rights.caller
         coordinates, states, reader = await (self._elsewhere(datacenter) if datacenter else self._here())
         nodes = (await reader.read(request.rights.see((NODES,)), Consistency.STALE)).views[0].values()
         zones = {node.name: _zone(node.meta) async for node in in_slices(list(nodes), await begin_request()) if isinstance(node, Node)}
@@ -71,14 +65,14 @@ class Places:
         return render_encoded(request, body, self._settings, headers=filter_headers(hidden))
 
     async def _here(self) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
-        members, _ = await self._gossip.list_members()
+        members, _ = await self._backends.gossip.list_members()
         states = {member.name: _STATES.get(member.status, "") for member in members}
-        return await self._nodes(), states, self._reader
+        return await self._nodes(), states, self._backends.reader
 
     async def _elsewhere(self, datacenter: str) -> tuple[Mapping[str, Coordinate], Mapping[str, str], Reader]:
         """Gossip of another datacenter does not come here, so the states are unknown."""
         try:
-            return await self._datacenters.coordinates(datacenter), {}, self._datacenters.reach(datacenter)
+            return await self._backends.datacenters.coordinates(datacenter), {}, self._backends.datacenters.reach(datacenter)
         except NoPath as error:
             raise no_path() from error
 

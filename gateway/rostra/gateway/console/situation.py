@@ -13,49 +13,33 @@ from rostra.common.model.autopilot import AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.views.reader import Reader
 from rostra.errors import NoPath, RostraError
-from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path
-from rostra.gateway.api.base.upstreams import GossipApi
-from rostra.gateway.api.operator.autopilot import AutopilotApi
+from rostra.gateway.api.base.remote_datacenters import no_path
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console.certificates import certificates, expired_servers
 from rostra.gateway.console.cluster import by_autopilot, by_gossip, in_short, member_counts
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.lists import AT_ONCE, Lists
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
 
 ANSWER_S: Final = 2.0
 """How long the leader and gossip are waited for. Then what they know is shown as unknown."""
 
 
-class Situation:
+class Situation(Subject):
     """Each public method is a list, as in ``Lists``."""
 
-    def __init__(
-        self,
-        lists: Lists,
-        *,
-        autopilot: AutopilotApi,
-        gossip: GossipApi,
-        reader: Reader,
-        datacenters: Datacenters,
-        settings: GatewaySettings,
-    ) -> None:
+    def __init__(self, context: Context, lists: Lists) -> None:
+        super().__init__(context)
         self._lists = lists
-        self._autopilot = autopilot
-        self._gossip = gossip
-        self._reader = reader
-        self._datacenters = datacenters
-        self._settings = settings
 
     async def now(self, request: Request, options: ReadOptions = AT_ONCE) -> Fields:
         """What is wrong, and the cluster in a line. ``certificates`` is None if gossip does not tell, as for another datacenter."""
         overview = await self._lists.overview(request, options)
         names = [self._settings.datacenter]
         with contextlib.suppress(RostraError):
-            names = list(await self._datacenters.list())
+            names = list(await self._backends.datacenters.list())
         members = await self._members(request)
         cluster = await self._cluster(request, members)
         return {
@@ -91,11 +75,11 @@ class Situation:
 
     async def _ask_leader(self, datacenter: str) -> AutopilotState | None:
         """What autopilot knows; None if there is no leader, or if it does not answer."""
-        if not datacenter and not self._reader.contact.known_leader:
+        if not datacenter and not self._backends.reader.contact.known_leader:
             return None
         try:
             async with asyncio.timeout(ANSWER_S):
-                return await self._autopilot.get_autopilot(datacenter)
+                return await self._backends.autopilot.get_autopilot(datacenter)
         except NoPath as error:
             raise no_path() from error
         except (RostraError, TimeoutError):
@@ -107,14 +91,14 @@ class Situation:
             return None
         try:
             async with asyncio.timeout(ANSWER_S):
-                return (await self._gossip.list_members())[0]
+                return (await self._backends.gossip.list_members())[0]
         except (RostraError, TimeoutError):
             return None
 
     def _here(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
         """Counts of the members that the token may see, the servers, and whether one of them leads."""
         servers = [member for member in members if is_server(member.tags, self._settings.datacenter)]
-        return member_counts(_visible(members, request)), servers, self._reader.contact.known_leader
+        return member_counts(_visible(members, request)), servers, self._backends.reader.contact.known_leader
 
     async def _elsewhere(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:
         """The same for another datacenter, whose gossip does not come here: its catalog knows which nodes failed."""
@@ -122,7 +106,7 @@ class Situation:
         nodes = overview["nodes"]
         counts = {"alive": nodes["passing"] + nodes["warning"] + nodes["maintenance"], "failed": nodes["critical"], "left": 0}
         servers = []
-        for address in self._datacenters.servers(datacenter):
+        for address in self._backends.datacenters.servers(datacenter):
             host, _, port = address.rpartition(":")
             servers.append(Member(address, host.strip("[]"), int(port), {"port": port}, MemberStatus.ALIVE, 0))
         return counts, servers, overview["known_leader"]

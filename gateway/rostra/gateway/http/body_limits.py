@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from rostra.gateway.http.heads import Refused
-from rostra.gateway.settings import Limits
 
 SETTINGS: Final = "https://www.consul.io/docs/agent/options.html"
 
@@ -22,12 +21,3 @@ class BodyLimit(NamedTuple):
             return Refused("body_bytes", 413, f"Request body too large, max size: {self.max_bytes} bytes")
         text = f"Request body({size} bytes) too large, max size: {self.max_bytes} bytes. See {SETTINGS}#{self.setting}."
         return Refused("body_bytes", 413, text)
-
-
-def limit_for(path: str, limits: Limits) -> BodyLimit:
-    """The limit for a decoded path."""
-    if path.startswith("/v1/kv/"):
-        return BodyLimit(limits.value_bytes, "kv_max_value_size")
-    if path == "/v1/txn":
-        return BodyLimit(limits.transaction_bytes, "txn_max_req_len")
-    return BodyLimit(limits.body_bytes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from rostra.gateway.http.answer import Answer, Header, HttpError, json_answer
-from rostra.gateway.http.encoding import encode_json, indent_json
+from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import Request
 from rostra.gateway.settings import GatewaySettings
 
@@ -20,11 +20,6 @@ def required(name: str, what: str) -> str:
 def is_pretty(request: Request, settings: GatewaySettings) -> bool:
     """Whether to indent the answer: with ``?pretty``, whatever its value, and always in a development agent."""
     return settings.pretty or "pretty" in request.parameters
-
-
-def render_json(request: Request, value: object, settings: GatewaySettings, *, status: int = 200) -> Answer:
-    """An answer with ``value`` as JSON. For endpoints that are not catalog reads."""
-    return render_encoded(request, encode_json(value), settings, status=status)
 
 
 def render_encoded(

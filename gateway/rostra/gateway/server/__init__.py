@@ -12,7 +12,6 @@ bytes:
 ``sockets``       the listening sockets
 ``door``          state that all connections share
 ``protocol``      one connection: parser, memo, order of answers, limits
-``rated_paths``   which requests count for the rate limits
 ``cycles``        one request and its answer, by way 1, 2 or 4; ``key_gets`` for single keys
 ``handling``      one request and its answer, by way 3
 ``known_writes``  recognizes writes with the headers of an earlier one, without the parser

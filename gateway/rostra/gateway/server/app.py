@@ -38,8 +38,6 @@ log = logging.getLogger("rostra.gateway.http")
 
 KEYS: Final = b"/v1/kv/"
 READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
-QUESTIONS: Final = ("/v1/acl/explain", "/v1/internal/acl/authorize", "/v1/acl/templated-policy/preview/")
-"""Prefixes of the paths that answer a question in the body and change nothing."""
 
 
 class Application:
@@ -130,7 +128,6 @@ class Application:
         read = route.read(request) if route.read is not None else None
         if isinstance(read, Read):
             return await self._reads.answer(read)
-        assert route.handle is not None
         return await route.handle(request)
 
     async def send(self, answer: Answer | StreamedAnswer, scope: Scope, send: Send) -> None:
@@ -164,7 +161,8 @@ class Application:
 class Rules:
     """Checks that come before the routes, and the headers of each answer."""
 
-    def __init__(self, settings: GatewaySettings) -> None:
+    def __init__(self, settings: GatewaySettings, table: Table) -> None:
+        self._table = table
         configured = ((name.encode("latin-1"), value.encode("latin-1")) for name, value in settings.response_headers.items())
         self.headers: tuple[Header, ...] = ((ACL_POLICY, settings.acl_default_policy.encode()), *configured)
         self._blocked = tuple(settings.block_endpoints)
@@ -181,7 +179,8 @@ class Rules:
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
             return Answer(403, (TEXT, VARY))
-        reason = self.pages.refusal(headers, writes=writes and not path.startswith(QUESTIONS), is_tls=is_tls)
+        route = self._table.route(method, path) if writes else None
+        reason = self.pages.refusal(headers, writes=writes and not (route and route.is_question), is_tls=is_tls)
         return text_answer(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:

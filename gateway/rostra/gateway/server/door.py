@@ -24,7 +24,7 @@ from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
 from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import Date
-from rostra.gateway.http.body_limits import BodyLimit, limit_for
+from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.parking import Parking
@@ -84,7 +84,7 @@ class Door:
         self.table = table
         self.reads = reads
         self.change_limits(settings.limits)
-        self.rules = Rules(settings)
+        self.rules = Rules(settings, table)
         self.date = Date()
         self.prepared: dict[tuple[bytes, bytes, tuple[str, ...]], Read | KeyGet] = {}
         self.state = ServerState()
@@ -136,8 +136,10 @@ class Door:
         length needs no limit."""
         if method != b"PUT":
             return BodyLimit(self.limits.body_bytes)
-        route = self.table.by_path.get(path, {}).get("PUT")
-        return None if route is not None and route.streams_body else limit_for(path, self.limits)
+        route = self.table.route("PUT", path)
+        if route is None:
+            return BodyLimit(self.limits.body_bytes)
+        return None if route.streams_body else route.body_limit(self.limits)
 
     def cached_response(self, read: Read, barrier: Barrier | None = None) -> bytes:
         """The whole response, for a connection that stays open, if it needs no waiting; else empty bytes."""

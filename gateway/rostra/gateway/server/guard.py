@@ -6,7 +6,7 @@ Rights on names that only the body or a record has are decided where the record 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
@@ -14,12 +14,10 @@ from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.views.callers import EVERYBODY, Callers, Rights
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.request_rights import RIGHTS, On, row_variant
+from rostra.gateway.api.base.rights import On
+from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Parameters, Request
 from rostra.gateway.http.request_token import request_token
-
-if TYPE_CHECKING:
-    from rostra.gateway.api.base.route import Route
 
 T = TypeVar("T")
 
@@ -99,8 +97,7 @@ class Guard:
             return request
         secret = self.secret_of(request)
         TOKEN.set(secret)
-        exact = RIGHTS.get(f"{route.method} {request.path}")  # a path like /v1/acl/token/self has a row, but no route of its own
-        needed = RIGHTS[row_variant(f"{route.method} {route.path}", request.parameters)] if exact is None else exact
+        needed = route.rights_for(request)
         if not needed:
             return request
         callers = self.callers_for(route, request)

@@ -136,7 +136,6 @@ class WriteCycle:
 
     async def _run(self, request: Request) -> None:
         route = self._route
-        assert route.handle is not None
         answer: Answer | StreamedAnswer
         try:
             admitted = await self._protocol.door.guard.admit(route, request)
@@ -217,7 +216,7 @@ def prepare_write(
         return None
     prefix, methods = found
     route = methods.get(method.decode())
-    if route is None or route.handle is None or route.streams_body:
+    if route is None or route.streams_body:
         return None
     tail = path[len(prefix) :]
     return WriteCycle(protocol, route, path=path, tail=tail, raw_path=raw_path, query=query, headers=headers, connection=connection)

@@ -42,7 +42,6 @@ from rostra.gateway.server.cycles import ApplicationCycle, ReadCycle, ReadyCycle
 from rostra.gateway.server.handling import WriteCycle, prepare_write
 from rostra.gateway.server.key_gets import KeyCycle, Known, check_key
 from rostra.gateway.server.known_writes import METHODS, KnownWrite
-from rostra.gateway.server.rated_paths import operation_of
 from rostra.gateway.server.request_log import StartedRequest, started
 
 if TYPE_CHECKING:
@@ -384,8 +383,9 @@ class HttpProtocol(HttpToolsProtocol):
 
     def _above_rate(self, method: bytes, path: str, query: bytes) -> Answer | None:
         """Counts a request for the rate limits. Returns the refusal if it is above one, or if its query is invalid."""
+        route = self.door.table.route(method.decode(), path)
         try:
-            if (operation := operation_of(method, path, query)) is not None:
+            if route is not None and (operation := route.operation(query)) is not None:
                 self.door.rates.admit(operation, of_own_client=True)
         except RostraError as error:
             return error_answer(error)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
+from unittest.mock import MagicMock
 
 import grpc
 import pytest
@@ -19,7 +20,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.who_may_call import Listener, offered
-from rostra.gateway.api.base.request_rights import RIGHTS
+from rostra.gateway.routes import build_table
+from rostra.gateway.settings import GatewaySettings
 from rostra.v1 import acl_pb2, catalog_stream_pb2, command_pb2, dns_pb2, keys_pb2
 from rostra.v1.catalog_stream_pb2 import Subscribe, Topic, WatchRequest, Write, WriteBatch, WriteRequest
 
@@ -28,6 +30,7 @@ METHODS = {
     for service in (*SERVICES.values(), *dns_pb2.DESCRIPTOR.services_by_name.values())
     for method in service.methods
 }
+ROUTES = {f"{route.method} {route.path}" for route in build_table(MagicMock(), GatewaySettings())[0].routes}
 NOT_PUBLIC = METHODS.keys() - offered(Listener.GRPC_PORT).keys()
 KEYS, STREAMS = "/rostra.v1.KeyValueService/", "/rostra.v1.CatalogStreamService/"
 WRITERS = "-allow-write-http-from=10.0.0.0/8"
@@ -132,9 +135,9 @@ def test_each_request_of_each_public_method_has_counterparts_that_are_endpoints(
         counterparts = row.split(", ") if isinstance(row, str) else list(row(request))
         assert counterparts
         for each in counterparts:
-            begins = [known.partition("{")[0] for known in RIGHTS if "{" in known]
-            is_below = each.endswith("*") and any(known.startswith(each[:-1]) for known in RIGHTS)
-            assert each in RIGHTS or each.startswith(tuple(begins)) or is_below, each
+            begins = [known.partition("{")[0] for known in ROUTES if "{" in known]
+            is_below = each.endswith("*") and any(known.startswith(each[:-1]) for known in ROUTES)
+            assert each in ROUTES or each.startswith(tuple(begins)) or is_below, each
 
 
 async def test_with_everything_blocked_no_request_reaches_a_method() -> None:

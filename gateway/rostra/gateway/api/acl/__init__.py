@@ -6,3 +6,18 @@
 ``questions``  what a token may do, and why
 ``templates``  templated policies
 """
+
+from rostra.gateway.api.acl.acl import AclEndpoints
+from rostra.gateway.api.acl.logins import LoginEndpoints
+from rostra.gateway.api.acl.questions import QuestionEndpoints
+from rostra.gateway.api.acl.templates import TemplateEndpoints
+from rostra.gateway.api.base.route import Route, Table
+from rostra.gateway.api.base.subject import Context
+
+
+def routes(context: Context, table: Table) -> list[Route]:
+    """There are none without access control. Then ``server/unserved`` answers these paths."""
+    if (api := context.backends.acl) is None:
+        return []
+    subjects = (AclEndpoints(context, api), LoginEndpoints(context, api), TemplateEndpoints(context, api))
+    return [*(route for subject in subjects for route in subject.routes()), *QuestionEndpoints(context, api).routes(table)]

@@ -5,18 +5,20 @@ Every failed verification is 403, so that it does not look like a defect of the 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.rpc.failed_logins import FailureLimit
+from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.refusals import refused_as_in_consul
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.base.upstreams import AclApi
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
 from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
 
 MAX_FAILURES: Final = 30
 FAILURES_PER_S: Final = 5.0
@@ -32,13 +34,19 @@ class LoginBody(Body):
     meta: dict[str, str] = {}
 
 
-class LoginEndpoints:
-    """Each public method is an endpoint."""
+class LoginEndpoints(AclSubject):
+    """Limits the failed logins of each address."""
 
-    def __init__(self, acl: AclApi, settings: GatewaySettings) -> None:
-        self._acl = acl
-        self._settings = settings
+    def __init__(self, context: Context, acl: AclApi) -> None:
+        super().__init__(context, acl)
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
+
+    def routes(self) -> Sequence[Route]:
+        return [
+            Route("POST", "/v1/acl/login", "Makes a token for the credentials of another system.", self.login, NO_RIGHTS, ("dc",),
+                  body=LoginBody),
+            Route("POST", "/v1/acl/logout", "Removes a token that a login made.", self.logout, NO_RIGHTS, ("dc",)),
+        ]  # fmt: skip
 
     async def login(self, request: Request) -> Answer:
         """A token that the request carries is ignored."""
@@ -46,12 +54,9 @@ class LoginEndpoints:
         wish = decode_body(request.body, LoginBody, DECODING)
         async with self._failures.attempt(request.client, (wish.auth_method, wish.bearer_token)):
             token = await refused_as_in_consul(acl.login(wish.auth_method, wish.bearer_token, wish.meta))
-        return render_json(request, acl_record(token), self._settings)
+        return self._json(request, acl_record(token))
 
     async def logout(self, request: Request) -> Answer:
         """Removes the token that the request carries."""
         await refused_as_in_consul(self._asked(request).logout())
-        return render_json(request, True, self._settings)
-
-    def _asked(self, request: Request) -> AclApi:
-        return self._acl.of(other_datacenter(request.parameters.get("dc"), self._settings.datacenter))
+        return self._json(request, True)

@@ -5,21 +5,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 
 from msgspec import UNSET, Struct, UnsetType, field
 
 from rostra.common.access.levels import WHOLE
 from rostra.common.access.questions import Question, Verdict, check_number, parse_question
 from rostra.errors import BadRequest
+from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
-from rostra.gateway.api.base.request_rights import Asked, is_permitted, rights_of
-from rostra.gateway.api.base.upstreams import AclApi
+from rostra.gateway.api.base.rights import NO_RIGHTS, On, Right
+from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Parameters, Request, decode_path
 
 
 class QuestionBody(Body):
@@ -72,12 +72,22 @@ class ExplanationRecord(Struct, rename="pascal"):
     decisions: list[DecisionRecord]
 
 
-class QuestionEndpoints:
-    """Each public method is an endpoint."""
+class Asked(Struct, frozen=True):
+    """A right that a request needs, as a question about its token."""
 
-    def __init__(self, acl: AclApi, settings: GatewaySettings) -> None:
-        self._acl = acl
-        self._settings = settings
+    question: Question
+    right: Right
+
+
+class QuestionEndpoints(AclSubject):
+    """The catalog answers the questions."""
+
+    def routes(self, table: Table) -> Sequence[Route]:
+        route = partial(Route, rights=NO_RIGHTS, is_question=True)
+        return [
+            route("POST", "/v1/internal/acl/authorize", "Answers what the token may do.", self.authorize, body=QuestionBody, is_list=True),
+            route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
+        ]
 
     async def authorize(self, request: Request) -> Answer:
         """Answers questions about the token of the request."""
@@ -87,24 +97,52 @@ class QuestionEndpoints:
             questions = [parse_question(each.resource, each.access, each.segment) for each in asked]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        _, verdicts = await self._explain(request, questions)
+        _, verdicts = await self._acl.explain(questions, "")
         answers = [
             AnswerRecord(each.resource, each.segment or UNSET, each.access, verdict.allowed)
             for each, verdict in zip(asked, verdicts, strict=True)
         ]
-        return render_json(request, answers, self._settings)
+        return self._json(request, answers)
 
-    async def explain(self, request: Request) -> Answer:
+    async def explain(self, table: Table, request: Request) -> Answer:
         """Explains what a token may do with a request. For the token of another one by its accessor ID, acl:read is needed."""
         wish = decode_body(request.body, ExplainBody, DECODING)
-        rights = rights_of(wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, verdicts = await self._explain(request, [right.question for right in rights], wish.token)
+        rights = rights_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
+        accessor_id, verdicts = await self._acl.explain([right.question for right in rights], wish.token)
         decisions = [_decision(right, verdict) for right, verdict in zip(rights, verdicts, strict=True)]
         allowed = is_permitted(rights, [verdict.allowed for verdict in verdicts])
-        return render_json(request, ExplanationRecord(accessor_id, allowed, decisions), self._settings)
+        return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))
 
-    async def _explain(self, request: Request, questions: Sequence[Question], token: str = "") -> tuple[str, Sequence[Verdict]]:
-        return await self._acl.explain(questions, token)
+
+def rights_of(table: Table, method: str, target: str, node: str, names: Mapping[str, str]) -> Sequence[Asked]:
+    """The rights that a request with this method and path needs at the agent of ``node``. The path may have a query.
+
+    ``names`` has names that are not in the path, by resource: ``{"service": "web"}``. With it, only the rights on these count. Without it,
+    rights on such names are needed on all of them. Raises 400 for an endpoint that does not exist."""
+    raw_path, _, query = target.encode(errors="replace").partition(b"?")
+    path, parameters = decode_path(raw_path), Parameters(query.decode("latin-1"))
+    route = table.route(method, path)
+    if route is None:
+        raise HttpError(400, f"Bad request: there is no endpoint {method} {path}")
+    tail = path.removeprefix(route.prefix)
+    return list(_asked(route.rights_for(Request(tail=tail, parameters=parameters)), tail, node, names))
+
+
+def _asked(rights: Sequence[Right], tail: str, node: str, names: Mapping[str, str]) -> Iterator[Asked]:
+    for right in rights:
+        name, is_prefix = {On.PATH: (tail, False), On.BELOW: (tail, True), On.AGENT: (node, False)}.get(right.on, ("", True))
+        if right.on is On.ELSEWHERE and names:
+            if right.resource.value not in names:
+                continue
+            name, is_prefix = names[right.resource.value], False
+        yield Asked(Question(right.resource, right.level, name, is_prefix and right.resource not in WHOLE), right)
+
+
+def is_permitted(rights: Sequence[Asked], allowed: Sequence[bool]) -> bool:
+    """Whether a request succeeds, if these of its rights are there."""
+    either = [is_there for asked, is_there in zip(rights, allowed, strict=True) if asked.right.either]
+    others = [is_there or asked.right.hides for asked, is_there in zip(rights, allowed, strict=True) if not asked.right.either]
+    return all(others) and (any(either) or not either)
 
 
 def _decision(asked: Asked, verdict: Verdict) -> DecisionRecord:

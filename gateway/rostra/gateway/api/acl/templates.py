@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -11,14 +12,14 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.access.questions import Question
 from rostra.common.model.access import Policy
 from rostra.errors import BadRequest, PermissionDenied
+from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.logins import DECODING
 from rostra.gateway.api.acl.records import acl_record
-from rostra.gateway.api.base.upstreams import AclApi
+from rostra.gateway.api.base.rights import ACL_READ
+from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
 from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
 
 NAMED: Final = '{"type":"object","properties":{"name":{"type":"string","minLength":1}},"required":["name"]}'
 """The schema of the variables, as JSON in a text."""
@@ -38,20 +39,24 @@ class TemplateRecord(Struct, rename="pascal"):
     template: str
 
 
-class TemplateEndpoints:
-    """Each public method is an endpoint. All need acl:read, although every agent has the same templates."""
+class TemplateEndpoints(AclSubject):
+    """All need acl:read, although every agent has the same templates."""
 
-    def __init__(self, acl: AclApi, settings: GatewaySettings) -> None:
-        self._acl = acl
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        return [
+            Route("GET", "/v1/acl/templated-policies", "Lists the templates of policies.", self.list, ACL_READ),
+            Route("GET", "/v1/acl/templated-policy/name/{name}", "Shows a template of policies.", self.get, ACL_READ),
+            Route("POST", "/v1/acl/templated-policy/preview/{name}", "Shows the policy that a template makes.", self.preview, ACL_READ,
+                  body=VariablesBody, is_question=True),
+        ]  # fmt: skip
 
     async def list(self, request: Request) -> Answer:
         await self._check(request)
-        return render_json(request, {name: _record(name) for name in TEMPLATES}, self._settings)
+        return self._json(request, {name: _record(name) for name in TEMPLATES})
 
     async def get(self, request: Request) -> Answer:
         await self._check(request)
-        return render_json(request, _record(_known(request.tail)), self._settings)
+        return self._json(request, _record(_known(request.tail)))
 
     async def preview(self, request: Request) -> Answer:
         """Shows the policy that the template makes for the variables in the body."""
@@ -63,7 +68,7 @@ class TemplateEndpoints:
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
         policy = Policy("", f"{template} {name}".rstrip(), f"made from the templated policy {template}", rules)
-        return render_json(request, acl_record(policy), self._settings)
+        return self._json(request, acl_record(policy))
 
     async def _check(self, request: Request) -> None:
         _, (verdict,) = await self._acl.explain([Question(Resource.ACL, Level.READ)])

@@ -1,9 +1,18 @@
 """The agent that is asked.
 
-``agent``           the agent itself, and its ``members``
+``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
 ``local``           services and checks of this agent
-``tokens``          ``/v1/agent/token``
-``metrics``         ``/v1/agent/metrics``
 ``events``          ``/v1/event``
 ``dns_over_https``  ``/dns-query``
 """
+
+from rostra.gateway.api.agent.agent import AgentEndpoints
+from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
+from rostra.gateway.api.agent.events import EventEndpoints
+from rostra.gateway.api.agent.local import LocalEndpoints
+from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.subject import Context
+
+
+def routes(context: Context) -> list[Route]:
+    return [route for subject in (AgentEndpoints, LocalEndpoints, EventEndpoints, DnsOverHttps) for route in subject(context).routes()]

@@ -5,10 +5,12 @@ https://developer.hashicorp.com/consul/api-docs/agent
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import msgspec
+from prometheus_client import REGISTRY, generate_latest
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
@@ -16,15 +18,19 @@ from rostra.common.filters import MEMBER, compile_filter
 from rostra.common.model.catalog import NO_SEGMENT
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import LAN, WAN
-from rostra.common.views.callers import Callers, present_caller
+from rostra.common.telemetry.metrics import TEXT_FORMAT
+from rostra.common.views.callers import present_caller
 from rostra.errors import NotFound
 from rostra.gateway.api.agent.members import MemberRecord, member_record
-from rostra.gateway.api.base.upstreams import AgentApi, Authorize, GossipApi
+from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
+from rostra.gateway.api.base.rights import AGENT_READ, AGENT_WRITE, OPERATOR_READ, OPERATOR_WRITE, SEE_NODES, WRITE, On, Right
+from rostra.gateway.api.base.route import JSON_TYPE, TEXT_TYPE, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.operator.coordinates import CoordinateRecord, coordinate_record
 from rostra.gateway.http.answer import DONE, FILTERED, TEXT, VARY, Answer, HttpError, StreamedAnswer
-from rostra.gateway.http.render import render_encoded, render_json
+from rostra.gateway.http.bodies import Body, decode_body
+from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
-from rostra.gateway.settings import GatewaySettings
 
 LOG_LEVELS: Final = {
     "trace": "trace",
@@ -37,87 +43,93 @@ LOG_LEVELS: Final = {
 }
 
 
-class AgentEndpoints:
-    """Each public method is an endpoint. Without ``callers``, access control is off."""
+class AgentEndpoints(Subject):
+    """The agent, its members and its tokens."""
 
-    def __init__(
-        self,
-        agent: AgentApi,
-        gossip: GossipApi,
-        settings: GatewaySettings,
-        callers: Callers | None = None,
-        authorize: Authorize | None = None,
-    ) -> None:
-        self._authorize = authorize
-        self._agent = agent
-        self._gossip = gossip
-        self._settings = settings
-        self._callers = callers
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, rated=Rated.NEVER)
+        routes = [
+            route("GET", "/v1/agent/self", "Describes the agent.", self.self, AGENT_READ),
+            route("GET", "/v1/agent/host", "Describes the agent's machine.", self.host, OPERATOR_READ),
+            route("GET", "/v1/agent/members", "Lists the members.", self.members, (SEE_NODES,), ("wan", "filter")),
+            route("PUT", "/v1/agent/join/{address}", "Joins another member.", self.join, AGENT_WRITE, ("wan",)),
+            route("PUT", "/v1/agent/leave", "Leaves the cluster and stops.", self.leave, AGENT_WRITE),
+            route("PUT", "/v1/agent/force-leave/{node}", "Marks a failed member as left.", self.force_leave, OPERATOR_WRITE,
+                  ("prune", "wan")),
+            route("PUT", "/v1/agent/reload", "Reloads the configuration.", self.reload, AGENT_WRITE),
+            route("PUT", "/v1/agent/maintenance", "Puts the node into maintenance.", self.maintenance,
+                  (Right(Resource.NODE, WRITE, On.AGENT),), ("enable", "reason"), needs_one_of=("enable",)),
+            route("GET", "/v1/agent/version", "Shows the version.", self.version, AGENT_READ),
+            route("GET", "/v1/agent/monitor", "Streams the log.", self.monitor, AGENT_READ, ("loglevel", "logjson"), answers=(TEXT_TYPE,)),
+            route("GET", "/v1/agent/metrics", "Shows metrics.", self.metrics, AGENT_READ, ("format",), answers=(JSON_TYPE, TEXT_TYPE)),
+        ]  # fmt: skip
+        if self._backends.acl is not None:
+            summary = "Replaces one of the tokens that the agent acts for."
+            routes.append(route("PUT", "/v1/agent/token/{type}", summary, self.set_token, AGENT_WRITE, body=AgentTokenBody))
+        return routes
 
     async def self(self, request: Request) -> Answer:
         """``DebugConfig`` is the effective configuration with masked secrets. Its layout may change, as in Consul."""
-        description = await self._agent.get_self()
+        description = await self._backends.agent.get_self()
         identity = description.identity
-        members, _ = await self._gossip.list_members()
+        members, _ = await self._backends.gossip.list_members()
         member = next((each for each in members if each.name == identity.name), None)
         configuration = msgspec.json.decode(description.config_json)
         record = SelfRecord(
             config=ConfigRecord(identity.datacenter, identity.name, identity.id, identity.server, description.version),
             debug_config=configuration,
-            coord=coordinate_record((await self._gossip.list_coordinates()).get(identity.name, Coordinate())),
+            coord=coordinate_record((await self._backends.gossip.list_coordinates()).get(identity.name, Coordinate())),
             member=member_record(member) if member else None,
             stats=description.stats,
             meta={**NO_SEGMENT, **(configuration.get("node_meta") or {})},
         )
-        return render_json(request, record, self._settings)
+        return self._json(request, record)
 
     async def host(self, request: Request) -> Answer:
-        return render_encoded(request, (await self._agent.get_host()).encode(), self._settings)
+        return self._encoded(request, (await self._backends.agent.get_host()).encode())
 
     async def members(self, request: Request) -> Answer:
         if request.parameters.get("segment", "") not in ("", "_all"):
             raise HttpError(500, "Network segments are not supported in this version of Consul")
         text = request.parameters.get("filter")
         wanted = compile_filter(text, MEMBER) if text else None
-        members, _ = await self._gossip.list_members(pool(request))
-        caller = await present_caller(self._callers)
+        members, _ = await self._backends.gossip.list_members(pool(request))
+        caller = await present_caller(self._backends.callers)
         visible = [member for member in members if caller is None or caller.allows(Resource.NODE, Level.READ, member.name)]
         records = [member_record(member) for member in visible]
-        answer = render_json(request, [record for record in records if wanted is None or wanted(record)], self._settings)
-        return answer if len(visible) == len(members) else Answer(answer.status, (*answer.headers, FILTERED), answer.body)
+        hidden = () if len(visible) == len(members) else (FILTERED,)
+        return self._json(request, [record for record in records if wanted is None or wanted(record)], hidden)
 
     async def join(self, request: Request) -> Answer:
-        if not request.tail:
-            raise HttpError(400, "Missing address to join")
-        await self._gossip.join([request.tail], pool(request))
+        await self._backends.gossip.join([required(request.tail, "address to join")], pool(request))
         return DONE
 
     async def leave(self, _request: Request) -> Answer:
-        await self._agent.leave()
+        await self._backends.agent.leave()
         return DONE
 
     async def force_leave(self, request: Request) -> Answer:
-        if self._authorize is not None:
-            await self._authorize(GossipOperation.FORCE_LEAVE, request.tail)
+        if self._backends.authorize is not None:
+            await self._backends.authorize(GossipOperation.FORCE_LEAVE, request.tail)
         try:
-            await self._gossip.force_leave(request.tail, "prune" in request.parameters, pool(request))
+            await self._backends.gossip.force_leave(request.tail, "prune" in request.parameters, pool(request))
         except NotFound:
             raise HttpError(500, f"agent: No node found with name '{request.tail}'") from None
         return DONE
 
     async def reload(self, _request: Request) -> Answer:
-        await self._agent.reload()
+        await self._backends.agent.reload()
         return DONE
 
     async def maintenance(self, request: Request) -> Answer:
         enable = required_flag(request.parameters, "enable")
-        await self._agent.set_maintenance(enable, request.parameters.get("reason"))
+        await self._backends.agent.set_maintenance(enable, request.parameters.get("reason"))
         return DONE
 
-    async def version(self, _request: Request) -> Answer:
+    async def version(self, request: Request) -> Answer:
         """https://developer.hashicorp.com/consul/api-docs/agent#view-agent-version (1.16)"""
-        description = await self._agent.get_self()
-        return render_json(_request, VersionRecord(human_version=description.version), self._settings)
+        description = await self._backends.agent.get_self()
+        return self._json(request, VersionRecord(human_version=description.version))
 
     async def monitor(self, request: Request) -> StreamedAnswer:
         """Streams new log lines until the client disconnects."""
@@ -125,8 +137,29 @@ class AgentEndpoints:
         if level.lower() not in LOG_LEVELS:
             raise HttpError(400, f"Bad request: Unknown log level: {level}")
         as_json = is_set(request.parameters, "logjson")
-        lines = self._agent.stream_logs(LOG_LEVELS[level.lower()], json=as_json)
+        lines = self._backends.agent.stream_logs(LOG_LEVELS[level.lower()], json=as_json)
         return StreamedAnswer((TEXT, VARY), (line.encode(errors="replace") + b"\n" async for line in lines))
+
+    async def metrics(self, request: Request) -> Answer:
+        """Prometheus' format is always available, because it costs nothing until it is requested."""
+        if request.parameters.get("format") == "prometheus" or comes_from_prometheus(request):
+            return Answer(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), generate_latest(REGISTRY))
+        return self._json(request, metrics_record())
+
+    async def set_token(self, request: Request) -> Answer:
+        """https://developer.hashicorp.com/consul/api-docs/agent#update-acl-tokens"""
+        body = decode_body(request.body, AgentTokenBody)
+        try:
+            await self._backends.agent.set_token(request.tail, body.token)
+        except NotFound as error:
+            raise HttpError(404, str(error)) from None
+        return DONE
+
+
+class AgentTokenBody(Body):
+    """The new secret; empty: none."""
+
+    token: str = ""
 
 
 class ConfigRecord(msgspec.Struct, rename="pascal"):

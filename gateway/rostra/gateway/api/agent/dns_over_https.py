@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import base64
 import binascii
-from typing import Final, Protocol
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
 
-from rostra.common.role_clients.dns import DnsAnswer
+from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.route import LARGE_BODY, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.request import Request
 
@@ -16,19 +20,17 @@ MAX_QUESTION: Final = 65_535
 """Bytes of a DNS message."""
 
 
-class DnsApi(Protocol):
-    """The service that answers DNS messages."""
-
-    async def query_for(self, message: bytes, client: str) -> DnsAnswer:
-        """Answers a query. Raises ``BadRequest`` if the bytes are not a DNS query."""
-        ...
-
-
-class DnsOverHttps:
+class DnsOverHttps(Subject):
     """The endpoint, by GET and POST. ``Cache-Control`` says how long the answer may be cached."""
 
-    def __init__(self, dns: DnsApi) -> None:
-        self._dns = dns
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, rights=NO_RIGHTS, rated=Rated.NEVER, answers=(MEDIA_TYPE,))  # the agent's token for DNS decides
+        return [
+            route("GET", PATH, "Answers a DNS message (RFC 8484).", self.get, parameters=("dns",), needs_one_of=("dns",),
+                  refusals=LARGE_BODY),
+            route("POST", PATH, "Answers the DNS message in the body.", self.post, body_type=MEDIA_TYPE,
+                  refusals={415: f"The media type is not {MEDIA_TYPE}."}),
+        ]  # fmt: skip
 
     async def get(self, request: Request) -> Answer:
         """The parameter ``dns`` is the message in base64url, without padding."""
@@ -45,7 +47,7 @@ class DnsOverHttps:
         return await self._answer(request.body, request)
 
     async def _answer(self, message: bytes, request: Request) -> Answer:
-        answer = await self._dns.query_for(message, request.client)
+        answer = await self._backends.dns.query_for(message, request.client)
         headers = ((b"Content-Type", MEDIA_TYPE.encode()), (b"Cache-Control", b"max-age=%d" % answer.ttl_s))
         return Answer(200, headers, answer.message)
 

@@ -10,15 +10,15 @@ from typing import Final
 
 from msgspec import Struct, field
 
+from rostra.common.access.levels import Resource
 from rostra.common.model.events import Event, encode_event
 from rostra.errors import BadRequest
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.upstreams import EventsApi, EventSender
+from rostra.gateway.api.base.rights import READ, WRITE, On, Right
+from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, PAYLOAD_TYPE, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request, read_options
-from rostra.gateway.reads.reads import QuerySlots
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.render import required
+from rostra.gateway.http.request import Request
 
 LISTED: Final = 256
 """Most events in an answer: as many as an agent remembers."""
@@ -39,42 +39,41 @@ class EventRecord(Struct, rename="pascal"):
     l_time: int = field(name="LTime")
 
 
-class EventEndpoints:
-    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries."""
+class EventEndpoints(Subject):
+    """Its blocking queries count towards the limit of all blocking queries."""
 
-    def __init__(self, events: EventsApi, sender: EventSender, query_slots: QuerySlots, settings: GatewaySettings) -> None:
-        self._events = events
-        self._sender = sender
-        self._query_slots = query_slots
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        return [
+            Route("PUT", "/v1/event/fire/{name}", "Sends a user event to every agent. The body is its payload.", self.fire,
+                  (Right(Resource.EVENT, WRITE, On.PATH),), ("dc", "node", "service", "tag"), checks=DEFAULT_PLACE, body_type=PAYLOAD_TYPE,
+                  answers=ANSWERS_JSON),
+            Route("GET", "/v1/event/list", "Lists the last user events that reached this agent.", self.list,
+                  (Right(Resource.EVENT, READ, hides=True),), ("name", "index", "wait"), checks=DEFAULT_PLACE, rated=Rated.NEVER),
+        ]  # fmt: skip
 
     async def fire(self, request: Request) -> Answer:
         """The answer has the Lamport time 0, as in Consul. Invalid events get Consul's status 500 and its texts."""
-        if not request.tail:
-            raise HttpError(400, "Missing name")
         node, service, tag = (request.parameters.get(name) for name in ("node", "service", "tag"))
-        event = Event(str(uuid.uuid4()), request.tail, request.body, node, service, tag)
+        event = Event(str(uuid.uuid4()), required(request.tail, "name"), request.body, node, service, tag)
         try:
             encode_event(event)  # refuses a large payload here, because a message to the servers is limited too
-            await self._sender.fire_event(event, other_datacenter(request.parameters.get("dc"), self._settings.datacenter))
+            await self._backends.event_sender.fire_event(event, self._other(request))
         except BadRequest as error:
             if error.field == "payload":
                 raise HttpError(500, f'1 error occurred:\n\t* error broadcasting event to segment "": {error}\n\n') from None
             raise HttpError(500, str(error)) from None
-        return render_json(request, _record(event), self._settings)
+        return self._json(request, _record(event))
 
     async def list(self, request: Request) -> Answer:
         """Blocks while the newest event is the one that ``index`` stands for."""
-        settings, name = self._settings, request.parameters.get("name")
-        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
-        async with contextlib.aclosing(self._events.watch_events(name)) as arriving:
+        name, options = request.parameters.get("name"), self._options(request)
+        async with contextlib.aclosing(self._backends.events.watch_events(name)) as arriving:
             events = await anext(arriving)
             if options.index == index_of(events):
                 with self._query_slots, contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(options.wait_s):
                         events = [*events, *await anext(arriving)][-LISTED:]
-        answer = render_json(request, [_record(event) for event in events], settings)
-        return Answer(answer.status, (*answer.headers, (b"X-Consul-Index", b"%d" % index_of(events))), answer.body)
+        return self._json(request, [_record(event) for event in events], ((b"X-Consul-Index", b"%d" % index_of(events)),))
 
 
 def index_of(events: Sequence[Event]) -> int:

@@ -6,15 +6,20 @@ import asyncio
 import hashlib
 import random
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Final
 
 import msgspec
 
+from rostra.common.access.levels import Resource
 from rostra.common.filters import CHECK, SERVICE, compile_filter
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import NotFound
-from rostra.gateway.api.base.upstreams import AgentApi
+from rostra.gateway.api.base.rights import READ, SEE_SERVICES, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.route import DEFAULT_PLACE, UNKNOWN_NAME, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import AgentCheckBody, AgentServiceBody, TtlBody
 from rostra.gateway.api.discovery.records import (
     AgentHealthCheckRecord,
@@ -27,14 +32,16 @@ from rostra.gateway.api.discovery.registrations import agent_service, check_stat
 from rostra.gateway.http.answer import DONE, VARY, Answer, HttpError
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.encoding import encode_json
-from rostra.gateway.http.render import render_encoded, render_json
-from rostra.gateway.http.request import Request, prefers_text, read_options, required_flag
-from rostra.gateway.reads.reads import JITTER_FRACTION, QuerySlots
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request, prefers_text, required_flag
+from rostra.gateway.reads.reads import JITTER_FRACTION
 
 HEALTH_CODES: Final = {"passing": 200, "warning": 429, "critical": 503, "maintenance": 503}
 """Aggregated status to HTTP status, from best to worst."""
-
+HEALTH_VERDICTS: Final = {
+    404: "There is no such service.",
+    429: "The service is warning, or a limit is reached.",
+    503: "The service is critical or in maintenance.",
+}
 _MAINTENANCE: Final = ("_node_maintenance", "_service_maintenance:")
 
 
@@ -46,48 +53,68 @@ class HealthRecord(msgspec.Struct, rename="pascal"):
     checks: list[AgentHealthCheckRecord] | None
 
 
-class LocalEndpoints:
-    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries."""
+class LocalEndpoints(Subject):
+    """Its blocking queries count towards the limit of all blocking queries."""
 
-    def __init__(self, agent: AgentApi, query_slots: QuerySlots, settings: GatewaySettings) -> None:
-        self._agent = agent
-        self._query_slots = query_slots
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, checks=DEFAULT_PLACE, rated=Rated.NEVER)
+        health = partial(route, parameters=("format",), verdicts=HEALTH_VERDICTS)
+        check = partial(route, rights=(WRITE_NODE, WRITE_SERVICE))  # for a check of the node, or of a service
+        read_service = (Right(Resource.SERVICE, READ, On.ELSEWHERE),)
+        return [
+            route("GET", "/v1/agent/services", "Lists this node's services.", self.services, (SEE_SERVICES,), ("filter",)),
+            route("GET", "/v1/agent/service/{service}", "Shows a service of this node.", self.service, read_service, ("hash", "wait"),
+                  refusals=UNKNOWN_NAME),
+            health("GET", "/v1/agent/health/service/id/{service}", "Shows the health of a service.", self.health_by_id, read_service),
+            health("GET", "/v1/agent/health/service/name/{service}", "Shows the health of all services with a name.", self.health_by_name,
+                   (Right(Resource.SERVICE, READ, On.PATH),)),
+            route("PUT", "/v1/agent/service/register", "Registers a service of this node.", self.register_service, (WRITE_SERVICE,),
+                  ("replace-existing-checks",), body=AgentServiceBody),
+            route("PUT", "/v1/agent/service/deregister/{service}", "Removes a service of this node.", self.deregister_service,
+                  (WRITE_SERVICE,)),
+            route("PUT", "/v1/agent/service/maintenance/{service}", "Puts a service into maintenance.", self.service_maintenance,
+                  (WRITE_SERVICE,), ("enable", "reason"), needs_one_of=("enable",), refusals=UNKNOWN_NAME),
+            route("GET", "/v1/agent/checks", "Lists this node's checks.", self.checks,
+                  (Right(Resource.NODE, READ, On.AGENT, hides=True), SEE_SERVICES), ("filter",)),
+            check("PUT", "/v1/agent/check/register", "Registers a check of this node.", self.register_check, body=AgentCheckBody),
+            check("PUT", "/v1/agent/check/deregister/{check}", "Removes a check of this node.", self.deregister_check),
+            check("PUT", "/v1/agent/check/pass/{check}", "Sets a TTL check to passing.", self.check_pass, parameters=("note",)),
+            check("PUT", "/v1/agent/check/warn/{check}", "Sets a TTL check to warning.", self.check_warn, parameters=("note",)),
+            check("PUT", "/v1/agent/check/fail/{check}", "Sets a TTL check to critical.", self.check_fail, parameters=("note",)),
+            check("PUT", "/v1/agent/check/update/{check}", "Sets a TTL check and its output.", self.check_update, body=TtlBody),
+        ]  # fmt: skip
 
     async def services(self, request: Request) -> Answer:
         text = request.parameters.get("filter")
         wanted = compile_filter(text, SERVICE) if text else None
-        services = await self._agent.list_services()
+        services = await self._backends.agent.list_services()
         shown = (agent_service_record(service, self._settings.datacenter) for service in services if wanted is None or wanted(service))
         return await self._by_id(request, ((record.id, record) for record in shown))
 
     async def checks(self, request: Request) -> Answer:
         text = request.parameters.get("filter")
         wanted = compile_filter(text, CHECK) if text else None
-        checks = await self._agent.list_checks()
+        checks = await self._backends.agent.list_checks()
         shown = (agent_check_record(check) for check in checks if wanted is None or wanted(check))
         return await self._by_id(request, ((record.check_id, record) for record in shown))
 
     async def _by_id(self, request: Request, records: Iterable[tuple[str, msgspec.Struct]]) -> Answer:
         """A JSON object of records by ID. It is made in slices, because an agent may have thousands."""
         encoded = [encode_json(name) + b":" + encode_json(record) async for name, record in in_slices(records, await begin_request())]
-        return render_encoded(request, b"{" + b",".join(encoded) + b"}", self._settings)
+        return self._encoded(request, b"{" + b",".join(encoded) + b"}")
 
     async def service(self, request: Request) -> Answer:
         """Blocks until the hash of the service differs from the given one
         (https://developer.hashicorp.com/consul/api-docs/features/blocking#hash-based-blocking-queries)."""
-        known = request.parameters.get("hash")
-        settings = self._settings
-        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
-        service = next(iter(await self._agent.list_services(service_id=request.tail) if request.tail else ()), None)
+        known, options = request.parameters.get("hash"), self._options(request)
+        service = next(iter(await self._backends.agent.list_services(service_id=request.tail) if request.tail else ()), None)
         if service is None:
             raise _unknown(request.tail)
         record = self._shown(service)
         if record.content_hash == known:
             with self._query_slots:
                 record = await self._wait_for_change(service, known, options.wait_s * (1 + random.random() * JITTER_FRACTION))
-        answer = render_json(request, record, settings)
-        return Answer(200, (*answer.headers, (b"X-Consul-Contenthash", str(record.content_hash).encode())), answer.body)
+        return self._json(request, record, ((b"X-Consul-Contenthash", str(record.content_hash).encode()),))
 
     async def _wait_for_change(self, service: Service, known: str, wait_s: float) -> AgentServiceRecord:
         """The service as soon as its hash differs from ``known``, or at the end of ``wait_s``."""
@@ -95,7 +122,7 @@ class LocalEndpoints:
         end = loop.time() + wait_s
         while (record := self._shown(service)).content_hash == known and (left_s := end - loop.time()) > 0:
             try:
-                service = await self._agent.wait_for_service(service, left_s)
+                service = await self._backends.agent.wait_for_service(service, left_s)
             except NotFound:
                 raise _unknown(service.id) from None
         return record
@@ -109,7 +136,7 @@ class LocalEndpoints:
         """The HTTP status 200, 429 or 503 shows the health. With ``format=text`` or ``Accept: text/plain`` the body is one word."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing serviceID")
-        found = await self._health(await self._agent.list_services(service_id=request.tail))
+        found = await self._health(await self._backends.agent.list_services(service_id=request.tail))
         if not found:
             return self._health_answer(request, HealthRecord("critical", None, None), 404, f"ServiceId {request.tail} not found")
         status = found[0].aggregated_status
@@ -119,7 +146,7 @@ class LocalEndpoints:
         """The services with this name. The HTTP status is that of the worst."""
         if not request.tail:
             raise HttpError(400, "Bad request: Missing service Name")
-        found = await self._health(await self._agent.list_services(name=request.tail))
+        found = await self._health(await self._backends.agent.list_services(name=request.tail))
         if not found:
             return self._health_answer(request, [], 404, f"ServiceName {request.tail} Not Found")
         worst = max((health.aggregated_status for health in found), key=list(HEALTH_CODES).index)
@@ -127,7 +154,7 @@ class LocalEndpoints:
 
     async def _health(self, services: Sequence[Service]) -> list[HealthRecord]:
         """The services, each with its own checks and those of the node."""
-        checks = await self._agent.list_checks(concerning=[service.id for service in services]) if services else ()
+        checks = await self._backends.agent.list_checks(concerning=[service.id for service in services]) if services else ()
         by_service: dict[str, list[Check]] = {}
         for check in checks:
             by_service.setdefault(check.service_id, []).append(check)
@@ -142,25 +169,22 @@ class LocalEndpoints:
         headers = ((b"X-Consul-Reason", reason.encode("latin-1", "replace")),)
         if request.parameters.get("format") == "text" or prefers_text(request.headers):
             return Answer(code, ((b"Content-Type", b"text/plain"), VARY, *headers), reason.encode())
-        answer = render_json(request, value, self._settings, status=code)
-        return Answer(code, (*answer.headers, *headers), answer.body)
+        return self._json(request, value, headers, status=code)
 
     async def register_service(self, request: Request) -> Answer:
         body = decode_body(request.body, AgentServiceBody)
         service, checks = agent_service(body)
         # Only these two values remove checks, as in 1.8.7. Any other text must not remove any.
         replace = request.parameters.get("replace-existing-checks", "false") in ("", "true")
-        await self._agent.register_service(service, checks, replace_existing_checks=replace, token=body.token)
+        await self._backends.agent.register_service(service, checks, replace_existing_checks=replace, token=body.token)
         return DONE
 
     async def deregister_service(self, request: Request) -> Answer:
         """Answers 200 also for an unknown service, as in 1.8.7."""
         if not request.tail:
             raise HttpError(400, "ServiceID missing")
-        try:
-            await self._agent.deregister_service(request.tail)
-        except NotFound:
-            return DONE
+        with suppress(NotFound):
+            await self._backends.agent.deregister_service(request.tail)
         return DONE
 
     async def service_maintenance(self, request: Request) -> Answer:
@@ -168,7 +192,7 @@ class LocalEndpoints:
             raise HttpError(400, "Missing service ID")
         enable = required_flag(request.parameters, "enable")
         try:
-            await self._agent.set_maintenance(enable, request.parameters.get("reason"), request.tail)
+            await self._backends.agent.set_maintenance(enable, request.parameters.get("reason"), request.tail)
         except NotFound:
             raise HttpError(404, f'No service registered with ID "{request.tail}"') from None
         return DONE
@@ -178,7 +202,7 @@ class LocalEndpoints:
         if not body.name:
             raise HttpError(400, "Missing check name")
         try:
-            await self._agent.register_check(local_check(body, "Bad check status"), token=body.token)
+            await self._backends.agent.register_check(local_check(body, "Bad check status"), token=body.token)
         except NotFound:
             raise HttpError(400, f'ServiceID "{body.service_id}" does not exist') from None
         return DONE
@@ -187,10 +211,8 @@ class LocalEndpoints:
         """Answers 200 also for an unknown check, as in 1.8.7."""
         if not request.tail:
             raise HttpError(400, "CheckID missing")
-        try:
-            await self._agent.deregister_check(request.tail)
-        except NotFound:
-            return DONE
+        with suppress(NotFound):
+            await self._backends.agent.deregister_check(request.tail)
         return DONE
 
     async def check_pass(self, request: Request) -> Answer:
@@ -210,7 +232,7 @@ class LocalEndpoints:
         """Updates a TTL check. An unknown check gives 500, as in Consul, because client libraries treat 404 as an empty answer and report
         no error."""
         try:
-            await self._agent.update_ttl(check_id, status, output)
+            await self._backends.agent.update_ttl(check_id, status, output)
         except NotFound:
             raise HttpError(500, f'CheckID "{check_id}" does not have associated TTL') from None
         return DONE

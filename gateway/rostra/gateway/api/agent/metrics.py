@@ -1,4 +1,4 @@
-"""``/v1/agent/metrics`` (https://developer.hashicorp.com/consul/api-docs/agent#view-metrics).
+"""The answer of ``/v1/agent/metrics`` (https://developer.hashicorp.com/consul/api-docs/agent#view-metrics).
 
 The JSON form has the metrics of this process since its start, in Consul's layout. Metrics of Raft have Consul's names, all others those of
 rostra.
@@ -10,14 +10,10 @@ import time
 from typing import Any
 
 from msgspec import Struct
-from prometheus_client import REGISTRY, generate_latest
+from prometheus_client import REGISTRY
 
 from rostra.common.telemetry.consul_names import DOTTED, MetricKind
-from rostra.common.telemetry.metrics import TEXT_FORMAT
-from rostra.gateway.http.answer import VARY, Answer
-from rostra.gateway.http.render import render_json
 from rostra.gateway.http.request import Request, accepted_types
-from rostra.gateway.settings import GatewaySettings
 
 
 class GaugeRecord(Struct, rename="pascal"):
@@ -52,20 +48,7 @@ class MetricsRecord(Struct, rename="pascal"):
     samples: list[CounterRecord]
 
 
-class Metrics:
-    """The endpoint."""
-
-    def __init__(self, settings: GatewaySettings) -> None:
-        self._settings = settings
-
-    async def metrics(self, request: Request) -> Answer:
-        """Prometheus' format is always available, because it costs nothing until it is requested."""
-        if request.parameters.get("format") == "prometheus" or _comes_from_prometheus(request):
-            return Answer(200, ((b"Content-Type", TEXT_FORMAT.encode()), VARY), generate_latest(REGISTRY))
-        return render_json(request, metrics_record(), self._settings)
-
-
-def _comes_from_prometheus(request: Request) -> bool:
+def comes_from_prometheus(request: Request) -> bool:
     """Whether ``Accept`` names a format of Prometheus. Only scrapers do that."""
     return any(each.startswith(("application/openmetrics-text", "text/plain;version=")) for each in accepted_types(request.headers))
 

@@ -1,7 +1,8 @@
 """What the endpoints share.
 
 ``route``               a route, and the table that finds it
-``request_rights``      the rights that each endpoint needs
+``rights``              the rights that a route needs
+``subject``             the base of the classes whose methods are endpoints
 ``upstreams``           interfaces of the services that the endpoints call
 ``commands``            endpoints whose work is one command; ``refusals`` has the status if the catalog refuses it
 ``remote_datacenters``  ``?dc=``

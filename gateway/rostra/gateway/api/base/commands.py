@@ -37,19 +37,19 @@ class CommandEndpoint(Generic[CommandT]):
         datacenter: str,
     ) -> None:
         self.answer = answer
-        self._read = read
+        self.read = read
         self._own = writer
         self._datacenters = datacenters
         self._datacenter = datacenter
 
     def prepare(self, request: Request) -> CommandT | None:
         """The command, or None if it is for another datacenter."""
-        command, datacenter = self._read(request)
+        command, datacenter = self.read(request)
         return None if other_datacenter(datacenter, self._datacenter) else command
 
     async def handle(self, request: Request) -> Answer:
         """The endpoint."""
-        command, datacenter = self._read(request)
+        command, datacenter = self.read(request)
         other = other_datacenter(datacenter, self._datacenter)
         writer = self._datacenters.reach(other) if other else self._own
         outcome: Outcome

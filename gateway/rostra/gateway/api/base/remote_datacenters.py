@@ -12,7 +12,6 @@ from rostra.common.model.consistency import Contact
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.views.callers import Callers
 from rostra.common.views.reader import BarrierReader, Writer
-from rostra.errors import NoPath
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.reads.reads import contact_headers
 
@@ -42,25 +41,6 @@ class Datacenters(Protocol):
     async def list(self) -> Sequence[str]:
         """Names of all datacenters including this one, nearest first."""
         ...
-
-
-class SingleDatacenter:
-    """``Datacenters`` of a cluster that has only one."""
-
-    def __init__(self, own: str) -> None:
-        self._own = own
-
-    def reach(self, datacenter: str) -> DatacenterViews:
-        raise NoPath
-
-    def servers(self, datacenter: str) -> Sequence[str]:
-        raise NoPath
-
-    async def coordinates(self, datacenter: str) -> Mapping[str, Coordinate]:
-        raise NoPath
-
-    async def list(self) -> Sequence[str]:
-        return [self._own]
 
 
 def other_datacenter(name: str, own: str) -> str:

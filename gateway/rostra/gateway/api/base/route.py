@@ -6,24 +6,51 @@ In a path that ends in ``{NAME}``, the name is the whole rest of the path, slash
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from functools import cached_property
-from typing import Any, Final, TypeAlias
+import enum
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeAlias, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from rostra.common.rpc.rates import Operation
 from rostra.gateway.api.base.commands import CommandEndpoint
+from rostra.gateway.api.base.rights import Right
 from rostra.gateway.http.answer import Answer, StreamedAnswer
-from rostra.gateway.http.request import Request
+from rostra.gateway.http.body_limits import BodyLimit
+from rostra.gateway.http.request import Parameters, Request, check_namespace, check_partition
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.read import Read
+from rostra.gateway.settings import Limits
 
-SHORT_BYTES: Final = 1024
-JSON_TYPE: Final = "application/json"
-PAYLOAD_TYPE: Final = "application/octet-stream"
+T = TypeVar("T")
 Handler: TypeAlias = Callable[[Request], Awaitable[Answer | StreamedAnswer]]
 PrepareRead: TypeAlias = Callable[[Request], Read | KeyGet | None]
 """Prepares a read from the request alone. Returns None if the request needs the handler."""
+Check: TypeAlias = Callable[[Request], None]
+
+SHORT_BYTES: Final = 1024
+JSON_TYPE: Final = "application/json"
+TEXT_TYPE: Final = "text/plain"
+PAYLOAD_TYPE: Final = "application/octet-stream"
+ANSWERS_JSON: Final = (JSON_TYPE,)
+DEFAULT_PLACE: Final = (check_partition, check_namespace)
+"""The checks that refuse a partition or a namespace other than the default."""
+UNKNOWN_NAME: Final = {404: "The name in the path is unknown."}
+OLD_SERVERS: Final = {501: "The servers have an older version."}
+LARGE_BODY: Final = {413: "The body is too large, or has too many items."}
+
+
+class Rated(enum.Enum):
+    """How requests count for the rate limits (``rostra.common.rpc.rates``)."""
+
+    ALWAYS = enum.auto()
+    """As a read or as a write."""
+    UNLESS_CACHED = enum.auto()
+    """With ``?cached``, Consul's agent answers itself, and so do the views here."""
+    OPERATOR = enum.auto()
+    NEVER = enum.auto()
+    """For what needs no server, and for renewals."""
 
 
 class Route(Struct, frozen=True):
@@ -33,17 +60,63 @@ class Route(Struct, frozen=True):
     method: str
     path: str
     summary: str
-    handle: Handler | None = None
-    read: PrepareRead | None = None
+    handle: Handler
+    rights: Sequence[Right]
+    """What the token of a request needs. There is no default, so that no route is open by mistake."""
     parameters: Sequence[str] = ()
+    read: PrepareRead | None = None
+    command: CommandEndpoint[Any] | None = None
+    """The endpoint behind ``handle``, if its work is one command."""
+    rights_if: tuple[Callable[[Request], bool], Sequence[Right]] | None = None
+    """A condition, and the rights that a request needs instead if it meets it."""
+    checks: Sequence[Check] = ()
+    """They refuse invalid parameters before ``handle``, ``read`` or ``command`` gets the request."""
+    rated: Rated = Rated.ALWAYS
+    is_question: bool = False
+    """It changes nothing, although its method is not GET."""
+
     body: type[Struct] | None = None
     is_list: bool = False
     """Whether the body is a list of ``body``."""
-    media_type: str = JSON_TYPE
+    body_type: str = ""
+    """The media type of a body that is not JSON."""
+    body_limit: Callable[[Limits], BodyLimit] = lambda limits: BodyLimit(limits.body_bytes)
     streams_body: bool = False
     """The body may have any length. The handler receives it as ``Request.stream``."""
-    command: CommandEndpoint[Any] | None = None
-    """The endpoint behind ``handle``, if its work is one command."""
+
+    answers: Sequence[str] = ()
+    """The media types of the answer. By default it is JSON for GET, and other methods answer without a body."""
+    refusals: Mapping[int, str] = {}
+    """Statuses besides those that every route has, with their meaning."""
+    verdicts: Mapping[int, str] = {}
+    """Statuses that are a result and not an error."""
+    needs_one_of: Sequence[str] = ()
+    """A request must have one of these parameters."""
+    descriptions: Mapping[str, str] = {}
+    """For parameters that do not mean what they usually do."""
+    takes_pretty: bool = True
+    """False for JSON with a fixed layout."""
+
+    def rights_for(self, request: Request) -> Sequence[Right]:
+        return self.rights_if[1] if self.rights_if is not None and self.rights_if[0](request) else self.rights
+
+    def operation(self, query: bytes) -> Operation | None:
+        """What a request with this query counts as for the rate limits; None if it does not count."""
+        if self.rated is Rated.NEVER:
+            return None
+        if self.rated is Rated.OPERATOR:
+            return Operation.OPERATOR
+        if self.method != "GET" and not self.is_question:
+            return Operation.WRITE
+        parameters = Parameters(query.decode("latin-1"))
+        if self.rated is Rated.UNLESS_CACHED and "cached" in parameters:
+            return None
+        return Operation.STALE_READ if "stale" in parameters else Operation.READ
+
+    @property
+    def media_types(self) -> Sequence[str]:
+        """``answers``, or its default."""
+        return self.answers or (ANSWERS_JSON if self.method == "GET" else ())
 
     def is_long(self, body: bytes) -> bool:
         """Whether this body may take so long to convert that it must wait for its turn (``rostra.common.rpc.time_slices``). Nothing may
@@ -62,28 +135,27 @@ class Route(Struct, frozen=True):
 
 
 class Table:
-    """The routes, by path."""
+    """The routes, by path. It begins empty, because some endpoints describe the table that they are in."""
 
-    def __init__(self, routes: Sequence[Route]) -> None:
-        self.routes = tuple(routes)
-
-    @cached_property
-    def by_path(self) -> Mapping[str, Mapping[str, Route]]:
+    def __init__(self) -> None:
+        self.routes: list[Route] = []
+        self.by_path: dict[str, dict[str, Route]] = {}
         """Prefix to method to route, without the routes that need an ending."""
-        found: dict[str, dict[str, Route]] = {}
-        for route in self.routes:
-            if not route.ending:
-                found.setdefault(route.prefix, {})[route.method] = route
-        return found
-
-    @cached_property
-    def _by_ending(self) -> Mapping[str, Mapping[str, Mapping[str, Route]]]:
+        self._by_ending: dict[str, dict[str, dict[str, Route]]] = {}
         """Prefix to ending to method to route."""
-        found: dict[str, dict[str, dict[str, Route]]] = {}
-        for route in self.routes:
+
+    def add(self, routes: Iterable[Route]) -> None:
+        for route in map(_completed, routes):
+            self.routes.append(route)
             if route.ending:
-                found.setdefault(route.prefix, {}).setdefault(route.ending, {})[route.method] = route
-        return found
+                self._by_ending.setdefault(route.prefix, {}).setdefault(route.ending, {})[route.method] = route
+            else:
+                self.by_path.setdefault(route.prefix, {})[route.method] = route
+
+    def route(self, method: str, path: str) -> Route | None:
+        """The route of a request with this decoded path."""
+        found = self.find(path)
+        return found[1].get(method) if found is not None else None
 
     def _methods(self, prefix: str, path: str) -> Mapping[str, Route]:
         """The routes for ``path`` among those of its prefix, by method."""
@@ -106,6 +178,27 @@ class Table:
                 return prefix, self._methods(prefix, path)
             end = path.rfind("/", 0, end)
         return None
+
+
+def _completed(route: Route) -> Route:
+    """The route with its checks in front of all that gets a request, and with ``?pretty`` if it shows JSON."""
+    if route.method == "GET" and JSON_TYPE in route.media_types and route.takes_pretty and "pretty" not in route.parameters:
+        route = replace(route, parameters=(*route.parameters, "pretty"))
+    if not route.checks:
+        return route
+
+    def checked(step: Callable[[Request], T]) -> Callable[[Request], T]:
+        def run(request: Request) -> T:
+            for check in route.checks:
+                check(request)
+            return step(request)
+
+        return run
+
+    if route.command is not None:  # ``handle`` is its method
+        route.command.read = checked(route.command.read)
+        return route
+    return replace(route, handle=checked(route.handle), read=route.read and checked(route.read))
 
 
 def allow(methods: Mapping[str, Route]) -> bytes:

@@ -8,3 +8,13 @@
 ``payloads``     the bodies, in Consul's spelling; ``registrations`` converts them to domain values
 ``datacenters``  ``/v1/catalog/datacenters``
 """
+
+from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.subject import Context
+from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.discovery.datacenters import DatacenterReads
+from rostra.gateway.api.discovery.writes import CatalogWrites
+
+
+def routes(context: Context, catalog: AllDatacenters) -> list[Route]:
+    return [*catalog.routes(), *DatacenterReads(context).routes(), *CatalogWrites(context).routes()]

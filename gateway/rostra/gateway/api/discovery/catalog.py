@@ -17,7 +17,7 @@ from rostra.gateway.api.discovery.fragments import Fragments
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty, required
-from rostra.gateway.http.request import ReadOptions, Request, check_namespace, check_partition, is_passing_only, node_meta, read_options
+from rostra.gateway.http.request import ReadOptions, Request, is_passing_only, node_meta, read_options
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
@@ -38,7 +38,7 @@ class CatalogReads:
         self._schemas = schemas_of(settings.datacenter)
 
     def nodes(self, request: Request) -> Read:
-        options = self.options(request, namespaced=False)
+        options = self.options(request)
         return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
 
     async def services(self, request: Request) -> Answer:
@@ -98,11 +98,8 @@ class CatalogReads:
         options, state = self.options(request), required(request.tail, "check state")
         return self.prepare(request, options, lookups.state_checks(state, node_meta(request.parameters)), CHECK)
 
-    def options(self, request: Request, *, namespaced: bool = True) -> ReadOptions:
+    def options(self, request: Request) -> ReadOptions:
         settings = self._settings
-        check_partition(request)
-        if namespaced:
-            check_namespace(request)
         return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
     def prepare(self, request: Request, options: ReadOptions, lookup: Lookup, schema: Schema | None, *, cacheable: bool = False) -> Read:

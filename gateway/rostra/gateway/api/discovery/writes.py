@@ -2,51 +2,59 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+
+from msgspec.structs import replace
+
 from rostra.common.model.catalog import Deregistration, Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.plain import plain_registration
 from rostra.common.telemetry.dns_names import warn_about_dns_names
-from rostra.common.views.reader import Outcome, Writer
+from rostra.common.views.reader import Outcome
 from rostra.errors import RostraError
-from rostra.gateway.api.base.commands import CommandEndpoint
-from rostra.gateway.api.base.remote_datacenters import Datacenters
+from rostra.gateway.api.base.rights import WRITE_NODE, WRITE_SERVICE
+from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.payloads import DeregisterBody, RegisterBody
 from rostra.gateway.api.discovery.registrations import deregistration, registration
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import decode_body
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request, check_namespace, check_partition
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request
 
 
-class CatalogWrites:
-    """The endpoints. A refused write changes nothing. After the answer ``true``, the write is on disk at a majority of the servers, and
-    reads here show it."""
+class CatalogWrites(Subject):
+    """A refused write changes nothing. After the answer ``true``, the write is on disk at a majority of the servers, and reads here show
+    it."""
 
-    def __init__(self, writer: Writer, datacenters: Datacenters, settings: GatewaySettings) -> None:
-        def registered(request: Request, command: Registration, outcome: Outcome) -> Answer:
-            if isinstance(outcome, int):
-                warn_about_dns_names(command.service)
-            return written(request, command, outcome)
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, parameters=("dc",), checks=DEFAULT_PLACE, answers=ANSWERS_JSON)
+        register, deregister = self._command(_registration, self._registered), self._command(_deregistration, self._written)
+        either = (replace(WRITE_NODE, either=True), replace(WRITE_SERVICE, either=True))
+        return [
+            # The rights are needed for the node if it is new or changed, and for each service in the body.
+            route("PUT", "/v1/catalog/register", "Registers a node, a service, checks.", register.handle, (WRITE_NODE, WRITE_SERVICE),
+                  command=register, body=RegisterBody),
+            route("PUT", "/v1/catalog/deregister", "Removes a node, a service, a check.", deregister.handle, either,
+                  command=deregister, body=DeregisterBody),
+        ]  # fmt: skip
 
-        def written(request: Request, _: Command, outcome: Outcome) -> Answer:
-            if isinstance(outcome, RostraError):
-                raise outcome
-            return render_json(request, True, settings)
+    def _registered(self, request: Request, command: Registration, outcome: Outcome) -> Answer:
+        if isinstance(outcome, int):
+            warn_about_dns_names(command.service)
+        return self._written(request, command, outcome)
 
-        self.register = CommandEndpoint(_registration, registered, writer, datacenters, settings.datacenter)
-        self.deregister = CommandEndpoint(_deregistration, written, writer, datacenters, settings.datacenter)
+    def _written(self, request: Request, _: Command, outcome: Outcome) -> Answer:
+        if isinstance(outcome, RostraError):
+            raise outcome
+        return self._encoded(request, b"true")
 
 
 def _registration(request: Request) -> tuple[Registration, str]:
-    check_partition(request)
-    check_namespace(request)
     body = decode_body(request.body, RegisterBody)
     return plain_registration(registration(body)), body.datacenter or request.parameters.get("dc")
 
 
 def _deregistration(request: Request) -> tuple[Deregistration, str]:
-    check_partition(request)
-    check_namespace(request)
     body = decode_body(request.body, DeregisterBody)
     return deregistration(body), body.datacenter or request.parameters.get("dc")

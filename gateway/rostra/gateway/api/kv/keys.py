@@ -6,50 +6,67 @@ only keys that somebody watches.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
+from rostra.common.access.levels import Resource
 from rostra.common.model.keys import KeyOperation
-from rostra.common.views.reader import Outcome, Writer
+from rostra.common.views.reader import Outcome
 from rostra.errors import BadRequest, Conflict, PermissionDenied
-from rostra.gateway.api.base.commands import CommandEndpoint
-from rostra.gateway.api.base.remote_datacenters import Datacenters
-from rostra.gateway.api.base.upstreams import KeyApi
+from rostra.gateway.api.base.rights import READ, WRITE, On, Right
+from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
 from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, with_clean_key
 from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
+from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.compression import accepts_gzip
-from rostra.gateway.http.render import is_pretty, render_encoded
-from rostra.gateway.http.request import ReadOptions, Request, check_namespace, check_partition, check_read_parameters, read_options
+from rostra.gateway.http.render import is_pretty
+from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.read import Read
-from rostra.gateway.settings import GatewaySettings
 
 
-class KeyEndpoints:
-    """``get``, ``put`` and ``delete`` are endpoints."""
+class KeyEndpoints(Subject):
+    """``catalog`` answers the blocking queries."""
 
-    def __init__(self, keys: KeyApi, catalog: AllDatacenters, writer: Writer, datacenters: Datacenters, settings: GatewaySettings) -> None:
-        self._keys = keys
+    def __init__(self, context: Context, catalog: AllDatacenters) -> None:
+        super().__init__(context)
         self._catalog = catalog
-        self._settings = settings
-        self.put = _endpoint(put_operation, writer, datacenters, settings)
-        self.delete = _endpoint(delete_operation, writer, datacenters, settings)
+
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, checks=DEFAULT_PLACE, refusals=UNKNOWN_NAME)
+        write = partial(route, checks=(*DEFAULT_PLACE, check_read_parameters), answers=ANSWERS_JSON)
+        put = self._command(lambda request: (put_operation(request), request.parameters.get("dc")), self._written)
+        delete = self._command(lambda request: (delete_operation(request), request.parameters.get("dc")), self._written)
+        write_key = (Right(Resource.KEY, WRITE, On.PATH),)
+        return [
+            route("GET", "/v1/kv/{key}", "Shows a key, or all keys with a prefix.", self.get, (Right(Resource.KEY, READ, On.PATH),),
+                  (*READ_PARAMETERS, "raw", "recurse", "keys", "separator", "start-after", "limit"), self.read,
+                  rights_if=(lambda request: is_list(request.parameters), (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  answers=(JSON_TYPE, TEXT_TYPE)),
+            write("PUT", "/v1/kv/{key}", "Writes a key. The body is the value.", put.handle, write_key,
+                  ("dc", "flags", "cas", "acquire", "release"), command=put, body_type=PAYLOAD_TYPE,
+                  body_limit=lambda limits: BodyLimit(limits.value_bytes, "kv_max_value_size")),
+            write("DELETE", "/v1/kv/{key}", "Removes a key, or all keys with a prefix.", delete.handle, write_key, ("dc", "recurse", "cas"),
+                  command=delete, rights_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, WRITE, On.BELOW),))),
+        ]  # fmt: skip
 
     def read(self, request: Request) -> KeyGet | Read | None:
         """Prepares the read of a key, or a blocking read, of this datacenter. Returns None for others."""
-        options = self._read_options(request)
+        options = self._options(request)
         if options.index:
             return self._catalog.read(watched.keys, request)
-        if is_list(request.parameters) or self._catalog.other(request) or with_clean_key(request):
+        if is_list(request.parameters) or self._other(request) or with_clean_key(request):
             return None
         return self._get(request, options)
 
     async def get(self, request: Request) -> Answer | StreamedAnswer:
         """All reads."""
-        options = self._read_options(request)
+        options = self._options(request)
         if options.index:
             return await self._catalog.handle(watched.keys, request)
         clean = with_clean_key(request)
@@ -66,37 +83,20 @@ class KeyEndpoints:
 
     async def _ask(self, request: Request, options: ReadOptions) -> Answer | StreamedAnswer:
         """A read that does not block, of exactly the name in the request."""
-        datacenter = self._catalog.other(request)
+        datacenter = self._other(request)
         if is_list(request.parameters):
-            return await list_keys(self._keys, request, options.consistency, datacenter, pretty=is_pretty(request, self._settings))
+            return await list_keys(self._backends.keys, request, options.consistency, datacenter, pretty=is_pretty(request, self._settings))
         get = self._get(request, options)
-        found = await self._keys.get((get.key,), get.consistency, datacenter)
+        found = await self._backends.keys.get((get.key,), get.consistency, datacenter)
         return get.answer(found.keys[0], found.contact)
-
-    def _read_options(self, request: Request) -> ReadOptions:
-        settings = self._settings
-        check_partition(request)
-        check_namespace(request)
-        return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
     def _get(self, request: Request, options: ReadOptions) -> KeyGet:
         gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty, is_raw = is_pretty(request, self._settings), "raw" in request.parameters
         return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty, gzip=gzip)
 
-
-def _endpoint(
-    parse: Callable[[Request], KeyOperation], writer: Writer, datacenters: Datacenters, settings: GatewaySettings
-) -> CommandEndpoint[KeyOperation]:
-    """A write. The answer is ``true`` with the index of the write, or ``false`` with the reason."""
-
-    def read(request: Request) -> tuple[KeyOperation, str]:
-        check_partition(request)
-        check_namespace(request)
-        check_read_parameters(request)
-        return parse(request), request.parameters.get("dc")
-
-    def answer(request: Request, operation: KeyOperation, outcome: Outcome) -> Answer:
+    def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> Answer:
+        """The answer is ``true`` with the index of the write, or ``false`` with the reason."""
         headers: list[Header]
         match outcome:
             case int():
@@ -109,9 +109,7 @@ def _endpoint(
                 raise HttpError(500, str(outcome)) from outcome
             case _:
                 raise outcome
-        return render_encoded(request, body, settings, headers=headers)
-
-    return CommandEndpoint(read, answer, writer, datacenters, settings.datacenter)
+        return self._encoded(request, body, headers)
 
 
 def header_text(text: str) -> bytes:

@@ -8,47 +8,50 @@ from typing import Final
 
 import msgspec
 
+from rostra.common.access.levels import Resource
 from rostra.common.model.catalog import Check, Node, Service
 from rostra.common.model.consistency import Contact
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import KeyValue, OperationError, TransactionResult
 from rostra.common.rpc.time_slices import TimeSlice, begin_request
-from rostra.common.views.reader import Reader
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.upstreams import KeyApi
+from rostra.gateway.api.base.rights import WRITE, WRITE_NODE, WRITE_SERVICE, On, Right
+from rostra.gateway.api.base.route import ANSWERS_JSON, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.discovery.records import check_record, node_record, service_record
 from rostra.gateway.api.kv.key_lists import PIECE_BYTES, PIECE_ITEMS
-from rostra.gateway.api.kv.transaction_requests import parse_transaction
-from rostra.gateway.http.answer import Answer, Header, StreamedAnswer
+from rostra.gateway.api.kv.transaction_requests import OperationBody, parse_transaction
+from rostra.gateway.http.answer import Answer, StreamedAnswer
+from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.encoding import encode_json, indent_json, join_list
-from rostra.gateway.http.render import is_pretty, render_encoded
-from rostra.gateway.http.request import Request, read_options
+from rostra.gateway.http.render import is_pretty
+from rostra.gateway.http.request import Request
 from rostra.gateway.reads.key_values import key_json
 from rostra.gateway.reads.reads import contact_headers
-from rostra.gateway.settings import GatewaySettings
 
 _PLACE: Final = b'"results"'
 """Stands for the results in the frame of a long answer."""
 
 
-class TransactionEndpoint:
-    """``apply`` is the endpoint. The answer has one of two forms: a transaction that only reads also says how fresh it is."""
+class TransactionEndpoint(Subject):
+    """The answer has one of two forms: a transaction that only reads also says how fresh it is."""
 
-    def __init__(self, keys: KeyApi, reader: Reader, settings: GatewaySettings) -> None:
-        self._keys = keys
-        self._reader = reader
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        rights = (Right(Resource.KEY, WRITE, On.ELSEWHERE), WRITE_NODE, WRITE_SERVICE)  # for each write; what may not be read is left out
+        return [
+            Route("PUT", "/v1/txn", "Applies several operations together, or none.", self.apply, rights, ("dc", "stale", "consistent"),
+                  body=OperationBody, is_list=True, body_limit=lambda limits: BodyLimit(limits.transaction_bytes, "txn_max_req_len"),
+                  answers=ANSWERS_JSON, verdicts={409: "An operation failed, and nothing was changed."}),
+        ]  # fmt: skip
 
     async def apply(self, request: Request) -> Answer | StreamedAnswer:
-        options = read_options(request.parameters, default_wait_s=0.0, max_wait_s=0.0)
-        datacenter = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+        options, datacenter = self._options(request), self._other(request)
         transaction, errors, only_reads = parse_transaction(request.body)
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
             return self._answer(request, [], errors, datacenter, only_reads=only_reads)
         if only_reads:
-            return await self._read(request, self._keys.read(transaction, options.consistency, datacenter), datacenter)
-        result = await self._keys.transact(transaction, options.consistency, datacenter)
-        return self._answer(request, self._encoded(result, datacenter), result.errors, datacenter, only_reads=False)
+            return await self._read(request, self._backends.keys.read(transaction, options.consistency, datacenter), datacenter)
+        result = await self._backends.keys.transact(transaction, options.consistency, datacenter)
+        return self._answer(request, self._records(result, datacenter), result.errors, datacenter, only_reads=False)
 
     async def _read(self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str) -> Answer | StreamedAnswer:
         """A short answer has its length. A long one is sent while its parts arrive."""
@@ -58,9 +61,9 @@ class TransactionEndpoint:
         async for part in parts:
             if len(results) >= PIECE_ITEMS or sum(map(len, results)) >= PIECE_BYTES:
                 frame = self._answer(request, [_PLACE], (), datacenter, only_reads=True)
-                pieces = self._pieces(results + self._encoded(part, datacenter), parts, time_slice, datacenter)
+                pieces = self._pieces(results + self._records(part, datacenter), parts, time_slice, datacenter)
                 return StreamedAnswer(frame.headers, _in_frame(frame.body, pieces, pretty=is_pretty(request, self._settings)), has_end=True)
-            results += self._encoded(part, datacenter)
+            results += self._records(part, datacenter)
             errors += part.errors
         return self._answer(request, results, errors, datacenter, only_reads=True)
 
@@ -73,9 +76,9 @@ class TransactionEndpoint:
                 if time_slice.is_over():
                     await time_slice.next()
                 if part.results:
-                    yield self._encoded(part, datacenter)
+                    yield self._records(part, datacenter)
 
-    def _encoded(self, result: TransactionResult, datacenter: str) -> list[bytes]:
+    def _records(self, result: TransactionResult, datacenter: str) -> list[bytes]:
         return [_record(record, datacenter or self._settings.datacenter) for record in result.results]
 
     def _answer(
@@ -83,15 +86,13 @@ class TransactionEndpoint:
     ) -> Answer:
         body = b'{"Results":%b,"Errors":%b' % ((b"null", _errors(errors)) if errors else (join_list(results), b"null"))
         if not only_reads:
-            return render_encoded(request, body + b"}", self._settings, status=409 if errors else 200)
-        contact = self._reader.contact if not datacenter else Contact(known_leader=True)
+            return self._encoded(request, body + b"}", status=409 if errors else 200)
+        contact = self._backends.reader.contact if not datacenter else Contact(known_leader=True)
         body += b',"Index":0,"LastContact":%d,"KnownLeader":%b,"ConsistencyLevel":""}' % (
             contact.last_contact_ms * 10**6,
             b"true" if contact.known_leader else b"false",
         )
-        answer = render_encoded(request, body, self._settings, status=409 if errors else 200)
-        stated: Sequence[Header] = contact_headers(0, contact)[1:]
-        return Answer(answer.status, (*answer.headers, *stated), answer.body)
+        return self._encoded(request, body, contact_headers(0, contact)[1:], status=409 if errors else 200)
 
 
 async def _in_frame(frame: bytes, pieces: AsyncGenerator[list[bytes], None], *, pretty: bool) -> AsyncIterator[bytes]:

@@ -7,43 +7,24 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Protocol
+from functools import partial
 
 from msgspec import Struct, field
 
 from rostra.common.durations import format_duration, parse_duration
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
-from rostra.errors import Conflict, NoServers
+from rostra.errors import Conflict
+from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
+from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import MAX_INDEX, Request, parse_index
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import MAX_INDEX, Request, check_read_parameters, parse_index
 
 UNHEALTHY = 429
 NEVER = "87600h0m0s"
 """Time since the last contact with a server that was never contacted: ten years, longer than any threshold."""
 BAD_CONFIGURATION = "Bad request: Error parsing autopilot config: "
-
-
-class AutopilotApi(Protocol):
-    """Autopilot of a datacenter, which runs on its leader."""
-
-    async def get_autopilot(self, datacenter: str = "") -> AutopilotState: ...
-
-    async def set_autopilot(self, change: AutopilotChange, datacenter: str = "") -> int:
-        """Raises ``Conflict`` if the configuration was written after ``only_at_index``."""
-        ...
-
-
-class NoAutopilot:
-    """``AutopilotApi`` of a process without a connection to servers."""
-
-    async def get_autopilot(self, datacenter: str = "") -> AutopilotState:
-        raise NoServers
-
-    async def set_autopilot(self, change: AutopilotChange, datacenter: str = "") -> int:
-        raise NoServers
 
 
 class ConfigurationBody(Body):
@@ -117,12 +98,20 @@ class StateRecord(Struct, rename="pascal"):
     voters: Sequence[str]
 
 
-class AutopilotEndpoints:
-    """Each public method is an endpoint."""
+class AutopilotEndpoints(Subject):
+    """The leader answers all of these."""
 
-    def __init__(self, autopilot: AutopilotApi, settings: GatewaySettings) -> None:
-        self._autopilot = autopilot
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/autopilot"
+        read = partial(route, rights=OPERATOR_READ, parameters=("dc",), checks=(check_read_parameters,))
+        return [
+            read("GET", f"{path}/configuration", "Shows the autopilot configuration.", self.configuration),
+            route("PUT", f"{path}/configuration", "Changes the autopilot configuration.", self.set_configuration, OPERATOR_WRITE,
+                  ("dc", "cas"), body=ConfigurationBody, answers=ANSWERS_JSON),
+            read("GET", f"{path}/health", "Shows the health of the servers.", self.health,
+                 verdicts={UNHEALTHY: "A server is unhealthy, or a limit is reached."}),
+            read("GET", f"{path}/state", "Shows the state of the servers in autopilot.", self.state),
+        ]  # fmt: skip
 
     async def configuration(self, request: Request) -> Answer:
         state = await self._state(request)
@@ -136,22 +125,22 @@ class AutopilotEndpoints:
             create_index=found.create_index,
             modify_index=found.modify_index,
         )
-        return render_json(request, record, self._settings)
+        return self._json(request, record)
 
     async def set_configuration(self, request: Request) -> Answer:
         """With ``cas``, the write succeeds only if the configuration has this modify index. The answer is true or false."""
         change = AutopilotChange(_configuration(decode_body(request.body, ConfigurationBody, BAD_CONFIGURATION)), _cas(request))
         try:
-            await self._autopilot.set_autopilot(change, request.parameters.get("dc"))
+            await self._backends.autopilot.set_autopilot(change, request.parameters.get("dc"))
         except Conflict:
-            return render_json(request, False, self._settings)
-        return render_json(request, True, self._settings)
+            return self._json(request, False)
+        return self._json(request, True)
 
     async def health(self, request: Request) -> Answer:
         """The status is 429 if a server is unhealthy."""
         state = await self._state(request)
         record = HealthRecord(state.healthy, state.failure_tolerance, [_server(server) for server in state.servers])
-        return render_json(request, record, self._settings, status=200 if state.healthy else UNHEALTHY)
+        return self._json(request, record, status=200 if state.healthy else UNHEALTHY)
 
     async def state(self, request: Request) -> Answer:
         state = await self._state(request)
@@ -163,10 +152,10 @@ class AutopilotEndpoints:
             leader=next((server.id for server in state.servers if server.leader), ""),
             voters=[server.id for server in state.servers if server.voter],
         )
-        return render_json(request, record, self._settings)
+        return self._json(request, record)
 
     async def _state(self, request: Request) -> AutopilotState:
-        return await self._autopilot.get_autopilot(request.parameters.get("dc"))
+        return await self._backends.autopilot.get_autopilot(request.parameters.get("dc"))
 
 
 def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:

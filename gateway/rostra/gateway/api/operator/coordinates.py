@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import random
 import time
+from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 from msgspec import Struct, field
@@ -20,18 +22,17 @@ from rostra.common.model.commands import check_command
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import WAN
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.views.callers import Callers, present_caller
-from rostra.common.views.reader import Reader
+from rostra.common.views.callers import present_caller
 from rostra.errors import NoPath
-from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.upstreams import GossipApi
+from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
+from rostra.gateway.api.base.rights import NO_RIGHTS, READ, SEE_NODES, WRITE_NODE, On, Right
+from rostra.gateway.api.base.route import UNKNOWN_NAME, Route
+from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.operator.node_coordinates import MAX_SCOPES, Changes, NodeCoordinates
-from rostra.gateway.http.answer import DONE, FILTERED, Answer, HttpError
+from rostra.gateway.http.answer import DONE, FILTERED, Answer, Header, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request, check_partition, read_options
-from rostra.gateway.reads.reads import JITTER_FRACTION, QuerySlots, contact_headers
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request, check_partition, check_read_parameters
+from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
 
 LOOK_S: Final = 5.0
 """Interval at which a blocking query looks for changes. Coordinates of members change every second; Consul's servers collect these changes
@@ -86,45 +87,40 @@ def coordinate_record(coordinate: Coordinate) -> CoordinateRecord:
     return CoordinateRecord(coordinate.vector, coordinate.error, coordinate.adjustment, coordinate.height)
 
 
-class CoordinateEndpoints:
-    """Each public method is an endpoint. Its blocking queries count towards the limit of all blocking queries. Without
-    ``callers``, access control is off."""
+class CoordinateEndpoints(Subject):
+    """Its blocking queries count towards the limit of all blocking queries."""
 
-    def __init__(
-        self,
-        *,
-        gossip: GossipApi,
-        nodes: NodeCoordinates,
-        reader: Reader,
-        datacenters: Datacenters,
-        query_slots: QuerySlots,
-        settings: GatewaySettings,
-        callers: Callers | None = None,
-    ) -> None:
-        self._gossip = gossip
+    def __init__(self, context: Context, nodes: NodeCoordinates) -> None:
+        super().__init__(context)
         self._nodes = nodes
-        self._reader = reader
-        self._datacenters = datacenters
-        self._query_slots = query_slots
-        self._settings = settings
-        self._callers = callers
         self._changes: dict[tuple[str, str], Changes] = {}
         """By datacenter, and by what the token of the request may read there."""
         self._turn = asyncio.Lock()
 
+    def routes(self) -> Sequence[Route]:
+        read = partial(Route, parameters=("dc", "segment", "index", "wait"), checks=(check_read_parameters, check_partition))
+        return [
+            Route("GET", "/v1/coordinate/datacenters", "Lists the network coordinates of the servers of all datacenters.", self.datacenters,
+                  NO_RIGHTS),
+            read("GET", "/v1/coordinate/nodes", "Lists the network coordinates of the nodes.", self.nodes, (SEE_NODES,)),
+            read("GET", "/v1/coordinate/node/{node}", "Shows the network coordinate of a node.", self.node,
+                 (Right(Resource.NODE, READ, On.PATH),), refusals=UNKNOWN_NAME),
+            Route("PUT", "/v1/coordinate/update", "Sets the network coordinate of a node without an agent.", self.update, (WRITE_NODE,),
+                  ("dc",), checks=(check_partition,), body=CoordinateBody),
+        ]  # fmt: skip
+
     async def datacenters(self, request: Request) -> Answer:
         """The servers in the WAN pool, by datacenter: member names there end in ``.DATACENTER``."""
         areas: dict[str, list[NodeCoordinateRecord]] = {}
-        for name, coordinate in sorted((await self._gossip.list_coordinates(WAN)).items()):
+        for name, coordinate in sorted((await self._backends.gossip.list_coordinates(WAN)).items()):
             node, _, datacenter = name.rpartition(".")
             areas.setdefault(datacenter, []).append(_record(node, coordinate))
-        return render_json(request, [AreaRecord(datacenter, "wan", found) for datacenter, found in areas.items()], self._settings)
+        return self._json(request, [AreaRecord(datacenter, "wan", found) for datacenter, found in areas.items()])
 
     async def nodes(self, request: Request) -> Answer:
         index, found = await self._found(request, None)
         visible = await self._visible(request, found)
-        answer = self._answer(request, index, visible)
-        return answer if len(visible) == len(found) else Answer(answer.status, (*answer.headers, FILTERED), answer.body)
+        return self._answer(request, index, visible) if len(visible) == len(found) else self._answer(request, index, visible, FILTERED)
 
     async def node(self, request: Request) -> Answer:
         """404 for a node without a coordinate."""
@@ -137,7 +133,6 @@ class CoordinateEndpoints:
     async def update(self, request: Request) -> Answer:
         """Sets the coordinate of a node without an agent; the program that monitors the node calls this. As in Consul, an update for an
         unregistered node is ignored."""
-        check_partition(request)
         body = decode_body(request.body, CoordinateBody)
         if body.segment:
             raise HttpError(400, "Network segments are not supported in this version of Consul")
@@ -154,8 +149,7 @@ class CoordinateEndpoints:
 
     async def _caller(self, request: Request) -> Caller | None:
         """Who the request acts for. None: access control is off, or the servers of another datacenter have decided already."""
-        elsewhere = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
-        return None if elsewhere else await present_caller(self._callers)
+        return None if self._other(request) else await present_caller(self._backends.callers)
 
     async def _visible(self, request: Request, found: list[NodeCoordinateRecord]) -> list[NodeCoordinateRecord]:
         caller = await self._caller(request)
@@ -163,10 +157,7 @@ class CoordinateEndpoints:
 
     async def _found(self, request: Request, name: str | None) -> tuple[int, list[NodeCoordinateRecord]]:
         """Index and records, once the index exceeds that of the request or the time is up."""
-        check_partition(request)
-        settings, clock = self._settings, asyncio.get_running_loop().time
-        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
-        datacenter = other_datacenter(request.parameters.get("dc"), settings.datacenter)
+        options, datacenter, clock = self._options(request), self._other(request), asyncio.get_running_loop().time
         index, found = (await self._look(datacenter)).of(name)
         if options.index and index <= options.index:
             end = clock() + options.wait_s * (1 + random.random() * JITTER_FRACTION)
@@ -186,7 +177,7 @@ class CoordinateEndpoints:
         changes = self._changes.get(place)
         if changes is None or loop.time() - changes.looked_at >= age_s:
             try:
-                coordinates = await (self._datacenters.coordinates(datacenter) if datacenter else self._nodes())
+                coordinates = await (self._backends.datacenters.coordinates(datacenter) if datacenter else self._nodes())
             except NoPath as error:
                 raise no_path() from error
             if place not in self._changes and len(self._changes) >= MAX_SCOPES:
@@ -195,9 +186,8 @@ class CoordinateEndpoints:
             changes.take(coordinates, loop.time(), time.time())
         return changes
 
-    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord]) -> Answer:
-        answer = render_json(request, found, self._settings)
-        return Answer(answer.status, (*answer.headers, *contact_headers(index, self._reader.contact)), answer.body)
+    def _answer(self, request: Request, index: int, found: list[NodeCoordinateRecord], *headers: Header) -> Answer:
+        return self._json(request, found, (*contact_headers(index, self._backends.reader.contact), *headers))
 
 
 def _record(name: str, coordinate: Coordinate) -> NodeCoordinateRecord:

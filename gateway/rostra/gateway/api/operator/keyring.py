@@ -8,21 +8,23 @@ from __future__ import annotations
 import asyncio
 import base64
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, TypeVar
 
 from msgspec import Struct, field
 
 from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.access.levels import Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
-from rostra.common.views.callers import Callers, present_caller
+from rostra.common.views.callers import present_caller
 from rostra.errors import PermissionDenied, RostraError, Unsupported
-from rostra.gateway.api.base.upstreams import Authorize, GossipApi
+from rostra.gateway.api.base.rights import READ, WRITE, Right
+from rostra.gateway.api.base.route import Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
-from rostra.gateway.http.render import render_json
 from rostra.gateway.http.request import Parameters, Request
-from rostra.gateway.settings import GatewaySettings
 
 RELAY_FACTOR_MAX: Final = 5
 KEY_SIZES: Final = (16, 24, 32)
@@ -54,63 +56,56 @@ class KeyringRecord(Struct, rename="pascal"):
     num_nodes: int
 
 
-class KeyringEndpoints:
-    """Each public method is an endpoint. The catalog judges it (``authorize``), and so does this agent (``callers``)."""
+class KeyringEndpoints(Subject):
+    """The catalog judges each request (``authorize``), and so does this agent (``callers``)."""
 
-    def __init__(
-        self, gossip: GossipApi, settings: GatewaySettings, callers: Callers | None = None, authorize: Authorize | None = None
-    ) -> None:
-        self._authorize = authorize
-        self._gossip = gossip
-        self._settings = settings
-        self._callers = callers
+    def routes(self) -> Sequence[Route]:
+        route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/keyring"
+        change = partial(route, rights=(Right(Resource.KEYRING, WRITE),), parameters=("relay-factor",), body=KeyBody)
+        return [
+            route("GET", path, "Lists the gossip keys.", self.list_keys, (Right(Resource.KEYRING, READ),), ("relay-factor", "local-only")),
+            change("POST", path, "Installs a gossip key.", partial(self.change, KeyAction.INSTALL)),
+            change("PUT", path, "Selects the key that encrypts gossip.", partial(self.change, KeyAction.USE)),
+            change("DELETE", path, "Removes a gossip key.", partial(self.change, KeyAction.REMOVE)),
+        ]
 
     async def list_keys(self, request: Request) -> Answer:
         """The keys of both pools. ``local-only`` omits the WAN pool; a client agent is not in it and shows only the LAN pool."""
         factor, local_only = _relay_factor(request.parameters), _local_only(request.parameters)
         await self._require(GossipOperation.LIST_KEYS, "Reading keyring denied by ACLs")
         pools = [pool for pool in await self._pools() if pool == LAN or not local_only]
-        found = await self._in_each(pools, lambda pool: self._gossip.list_keys(pool, relay_factor=factor))
+        found = await self._in_each(pools, lambda pool: self._backends.gossip.list_keys(pool, relay_factor=factor))
         datacenter = self._settings.datacenter
         records = [
             KeyringRecord(pool == WAN, datacenter, "", keys.keys, keys.primary_keys, keys.members)
             for pool, keys in zip(pools, found, strict=True)
         ]
-        return render_json(request, records, self._settings)
+        return self._json(request, records)
 
-    async def install(self, request: Request) -> Answer:
-        return await self._change(request, KeyAction.INSTALL)
-
-    async def use(self, request: Request) -> Answer:
-        return await self._change(request, KeyAction.USE)
-
-    async def remove(self, request: Request) -> Answer:
-        return await self._change(request, KeyAction.REMOVE)
-
-    async def _change(self, request: Request, action: KeyAction) -> Answer:
+    async def change(self, action: KeyAction, request: Request) -> Answer:
         key, factor = _key(request.body), _relay_factor(request.parameters)
         if _local_only(request.parameters):
             raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
         await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
-        if not (await self._gossip.get_status()).identity.server:
+        if not (await self._backends.gossip.get_status()).identity.server:
             raise Unsupported("keys are changed in both gossip pools at once, but a client agent is only in one: ask a server")
-        await self._in_each(await self._pools(), lambda pool: self._gossip.change_key(action, key, pool, relay_factor=factor))
+        await self._in_each(await self._pools(), lambda pool: self._backends.gossip.change_key(action, key, pool, relay_factor=factor))
         return DONE
 
     async def _require(self, operation: GossipOperation, refusal: str) -> None:
         """Raises 500 if the token of the request lacks the right, as in Consul."""
         try:
-            if self._authorize is not None:
-                await self._authorize(operation, "")
+            if self._backends.authorize is not None:
+                await self._backends.authorize(operation, "")
         except PermissionDenied as error:
             raise error if UNKNOWN_TOKEN in str(error) else HttpError(500, refusal) from None
-        caller = await present_caller(self._callers)
+        caller = await present_caller(self._backends.callers)
         if caller is not None and not caller.allows(*operation.right):
             raise HttpError(500, refusal)
 
     async def _pools(self) -> Sequence[str]:
         """The pools of this node, in Consul's order."""
-        return [pool for pool in (WAN, LAN) if pool in (await self._gossip.get_status()).pools]
+        return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
 
     async def _in_each(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
         """The outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""

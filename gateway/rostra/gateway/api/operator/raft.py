@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final
 
 from msgspec import Struct, field
 
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import BadRequest
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
+from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.base.upstreams import RaftServers
 from rostra.gateway.http.answer import DONE, Answer, HttpError
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request, is_set
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request, check_read_parameters, is_set
 
 PROTOCOL_VERSION: Final = "3"
 """Consul's number for Raft with members that are identified by ID, as here."""
@@ -45,19 +46,24 @@ class TransferRecord(Struct, rename="pascal"):
     success: bool
 
 
-class RaftOperator:
-    """Each public method is an endpoint."""
+class RaftOperator(Subject):
+    """The servers of this datacenter, or of another one."""
 
-    def __init__(self, raft: RaftServers, servers_elsewhere: Callable[[str], RaftServers], settings: GatewaySettings) -> None:
-        """``servers_elsewhere`` returns the servers of another datacenter."""
-        self._own = raft
-        self._servers_elsewhere = servers_elsewhere
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, rated=Rated.OPERATOR)
+        return [
+            route("GET", "/v1/operator/raft/configuration", "Lists the servers of the Raft configuration.", self.configuration,
+                  OPERATOR_READ, ("dc", "stale"), checks=(check_read_parameters,)),
+            route("DELETE", "/v1/operator/raft/peer", "Removes a server from the Raft configuration.", self.remove_peer, OPERATOR_WRITE,
+                  ("dc", "id", "address")),
+            route("POST", "/v1/operator/raft/transfer-leader", "Transfers leadership to another server.", self.transfer_leader,
+                  OPERATOR_WRITE, ("dc", "id"), answers=ANSWERS_JSON),
+        ]  # fmt: skip
 
     async def configuration(self, request: Request) -> Answer:
         found = await self._raft(request).configuration(stale=is_set(request.parameters, "stale"))
         servers = [_record(member, found.leader_id) for member in found.members]
-        return render_json(request, ConfigurationRecord(servers, found.index), self._settings)
+        return self._json(request, ConfigurationRecord(servers, found.index))
 
     async def remove_peer(self, request: Request) -> Answer:
         """Removes the server with this ``id`` or ``address``. If a node has several stores, ``id`` names one as ``NODE/STORE``."""
@@ -78,11 +84,11 @@ class RaftOperator:
         if node_id:
             _only(await raft.configuration(), "id", node_id, _has_id)
         await raft.transfer_leader(node_id)
-        return render_json(request, TransferRecord(True), self._settings)
+        return self._json(request, TransferRecord(True))
 
     def _raft(self, request: Request) -> RaftServers:
-        other = other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
-        return self._servers_elsewhere(other) if other else self._own
+        other = self._other(request)
+        return self._backends.servers_elsewhere(other) if other else self._backends.raft
 
 
 def _record(member: RaftMember, leader_id: str) -> ServerRecord:

@@ -5,15 +5,15 @@ Both directions are streams: the gateway never holds the whole file.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
-from rostra.common.views.reader import Writer
-from rostra.errors import NotReady
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.upstreams import SnapshotApi
+from rostra.gateway.api.base.rights import ACL_WRITE
+from rostra.gateway.api.base.route import Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, VARY, Answer, Header, StreamedAnswer
-from rostra.gateway.http.request import Request, read_options
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request
 
 FILE_TYPE: Final = "application/x-gzip"
 CONTENT_TYPE: Final[Header] = (b"Content-Type", FILE_TYPE.encode())
@@ -21,19 +21,21 @@ CATCH_UP_S: Final = 1.0
 """How long the answer to a restore waits for the views of this agent to show the restored catalog."""
 
 
-class SnapshotEndpoints:
-    """Each public method is an endpoint."""
+class SnapshotEndpoints(Subject):
+    """Saving needs acl:write too, because a snapshot has the secrets of all tokens."""
 
-    def __init__(self, snapshots: SnapshotApi | None, writer: Writer, settings: GatewaySettings) -> None:
-        self._snapshots = snapshots
-        self._writer = writer
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, rights=ACL_WRITE, rated=Rated.OPERATOR)
+        return [
+            route("GET", "/v1/snapshot", "Saves the catalog as a file.", self.save, parameters=("dc", "stale", "consistent"),
+                  answers=(FILE_TYPE,)),
+            route("PUT", "/v1/snapshot", "Restores the catalog from a file.", self.restore, parameters=("dc",), body_type=FILE_TYPE,
+                  streams_body=True),
+        ]  # fmt: skip
 
     async def save(self, request: Request) -> StreamedAnswer:
         """Saves a snapshot. With ``stale`` this needs no leader."""
-        settings = self._settings
-        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
-        saved = await self._api().save(options.consistency, self._other(request))
+        saved = await self._backends.snapshots.save(self._options(request).consistency, self._other(request))
         headers = [
             CONTENT_TYPE,
             VARY,
@@ -48,15 +50,7 @@ class SnapshotEndpoints:
         agent."""
         assert request.stream is not None, "the route takes its body as a stream"
         other = self._other(request)
-        index = await self._api().restore(request.stream, other)
+        index = await self._backends.snapshots.restore(request.stream, other)
         if not other:
-            await self._writer.caught_up(index, timeout_s=CATCH_UP_S)
+            await self._backends.writer.caught_up(index, timeout_s=CATCH_UP_S)
         return DONE
-
-    def _other(self, request: Request) -> str:
-        return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
-
-    def _api(self) -> SnapshotApi:
-        if self._snapshots is None:
-            raise NotReady("this process has no connection to the snapshots of a catalog")
-        return self._snapshots

@@ -2,39 +2,40 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
-from rostra.gateway.api.base.remote_datacenters import Datacenters, other_datacenter
-from rostra.gateway.api.base.upstreams import RaftInfo
+from rostra.gateway.api.base.rights import NO_RIGHTS
+from rostra.gateway.api.base.route import Rated, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
-from rostra.gateway.http.render import render_json
-from rostra.gateway.http.request import Request
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request, check_read_parameters
 
 
-class StatusReads:
-    """Each method is an endpoint."""
+class StatusReads(Subject):
+    """The addresses of the servers."""
 
-    def __init__(self, raft: RaftInfo, datacenters: Datacenters, settings: GatewaySettings) -> None:
-        self._raft = raft
-        self._datacenters = datacenters
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), checks=(check_read_parameters,), rated=Rated.OPERATOR)
+        return [
+            route("GET", "/v1/status/leader", "Names the leader.", self.leader),
+            route("GET", "/v1/status/peers", "Names the servers.", self.peers),
+        ]
 
     async def leader(self, request: Request) -> Answer:
         """The address of the leader, or an empty string if there is none."""
         other = self._other(request)
-        address = await self._leader_of(other) if other else await self._raft.leader_address()
-        return render_json(request, address, self._settings)
+        address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
+        return self._json(request, address)
 
     async def peers(self, request: Request) -> Answer:
         other = self._other(request)
-        peers = self._datacenters.servers(other) if other else await self._raft.peers()
-        return render_json(request, list(peers), self._settings)
+        peers = self._backends.datacenters.servers(other) if other else await self._backends.raft.peers()
+        return self._json(request, list(peers))
 
     async def _leader_of(self, datacenter: str) -> str:
         """The leader's address from a server there. The stale read makes sure that the connection is up and the address known."""
-        views = self._datacenters.reach(datacenter)
+        views = self._backends.datacenters.reach(datacenter)
         return (await views.read((NODES,), Consistency.STALE)).contact.leader_address
-
-    def _other(self, request: Request) -> str:
-        return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)

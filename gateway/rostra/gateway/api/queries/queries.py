@@ -3,28 +3,29 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
+from functools import partial
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
 
+from rostra.common.access.levels import Resource
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.rpc.status import http_status
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.errors import BadRequest, Conflict, NotFound, RostraError
-from rostra.gateway.api.base.remote_datacenters import other_datacenter
-from rostra.gateway.api.base.upstreams import QueryApi
+from rostra.gateway.api.base.rights import READ, SEE_NODES, SEE_SERVICES, WRITE, On, Right
+from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, UNKNOWN_NAME, Route
+from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.api.queries.records import explained_json, found_json, query_record
-from rostra.gateway.api.queries.requests import asker_of, limit_of, query_from_body
+from rostra.gateway.api.queries.requests import QueryBody, asker_of, limit_of, query_from_body
 from rostra.gateway.http.answer import DONE, Answer, Header, HttpError
 from rostra.gateway.http.encoding import encode_json, join_list
-from rostra.gateway.http.render import render_encoded, render_json
-from rostra.gateway.http.request import Request, check_namespace, check_partition, is_set, read_options
-from rostra.gateway.reads.reads import LEVEL, QuerySlots, contact_headers
-from rostra.gateway.settings import GatewaySettings
+from rostra.gateway.http.request import Request, is_set
+from rostra.gateway.reads.reads import LEVEL, contact_headers
 
 T = TypeVar("T")
 
@@ -33,18 +34,31 @@ NO_INDEX: Final = 1
 """The index of answers that do not block."""
 
 
-class QueryEndpoints:
-    """Each public method is an endpoint. The catalog decides what the token of a request may do."""
+class QueryEndpoints(Subject):
+    """The catalog decides what the token of a request may do."""
 
-    def __init__(self, queries: QueryApi, query_slots: QuerySlots, settings: GatewaySettings) -> None:
-        self._queries = queries
-        self._query_slots = query_slots
-        self._settings = settings
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS)
+        named = partial(route, refusals=OLD_SERVERS | UNKNOWN_NAME)
+        # A query with an empty name needs no right. Executing one needs the rights of its own token, if it has one.
+        read, write = (Right(Resource.QUERY, READ, On.ELSEWHERE),), (Right(Resource.QUERY, WRITE, On.ELSEWHERE),)
+        fresh, blocking = ("dc", "stale", "consistent"), ("dc", "stale", "consistent", "index", "wait")
+        return [
+            route("POST", "/v1/query", "Creates a prepared query.", self.create, write, ("dc",), body=QueryBody, answers=ANSWERS_JSON),
+            route("GET", "/v1/query", "Lists the prepared queries.", self.list, (Right(Resource.QUERY, READ, hides=True),), blocking),
+            named("GET", "/v1/query/{query}", "Shows a prepared query, by ID.", self.get, read, blocking),
+            named("PUT", "/v1/query/{query}", "Replaces a prepared query.", self.update, write, ("dc",), body=QueryBody),
+            named("DELETE", "/v1/query/{query}", "Removes a prepared query.", self.delete, write, ("dc",)),
+            named("GET", "/v1/query/{query}/execute", "Finds the healthy instances that a query selects, by ID or name.", self.execute,
+                  (replace(SEE_SERVICES, on=On.ELSEWHERE), SEE_NODES), (*fresh, "cached", "near", "limit")),
+            named("GET", "/v1/query/{query}/explain", "Shows the query that a name selects, with its template filled in.", self.explain,
+                  read, fresh),
+        ]  # fmt: skip
 
     async def create(self, request: Request) -> Answer:
         query, request_id = query_from_body(request.body), secrets.token_bytes(REQUEST_ID_BYTES)
         query_id, _ = await self._write(request, lambda client: client.create(query, request_id=request_id))
-        return render_json(request, {"ID": query_id}, self._settings)
+        return self._json(request, {"ID": query_id})
 
     async def update(self, request: Request) -> Answer:
         query, request_id = query_from_body(request.body or b"{}", request.tail), secrets.token_bytes(REQUEST_ID_BYTES)
@@ -57,13 +71,13 @@ class QueryEndpoints:
         return DONE
 
     async def list(self, request: Request) -> Answer:
-        options = self._options(request)
+        options = self._read_options(request)
         result = await self._read(request, lambda client: client.list(options), options)
         return await self._listed(request, result, options)
 
     async def get(self, request: Request) -> Answer:
         """A list of one query. Only its ID selects it."""
-        options, query_id = self._options(request), request.tail
+        options, query_id = self._read_options(request), request.tail
         if not query_id:
             raise _failed(BadRequest("failed prepared query lookup: index error: UUID must be 36 characters"))
         result = await self._read(request, lambda client: client.list(options, query_id=query_id), options)
@@ -74,7 +88,7 @@ class QueryEndpoints:
     async def execute(self, request: Request) -> Answer:
         """``?cached`` lets any server answer, because servers keep their copy of the catalog up to date. ``?connect`` asks for instances in
         a service mesh, and there are none."""
-        options, parameters = self._options(request, blocks=False), request.parameters
+        options, parameters = self._read_options(request, blocks=False), request.parameters
         limit, near, asker = limit_of(parameters), parameters.get("near"), asker_of(request, self._settings.node_name)
         name, is_cached = _name(request, "/execute"), "cached" in parameters
         asked = ReadOptions(Consistency.STALE) if is_cached else options
@@ -86,7 +100,7 @@ class QueryEndpoints:
         return self._answer(request, await found_json(found, options.consistency), result, options, NO_INDEX, cache)
 
     async def explain(self, request: Request) -> Answer:
-        options, name = self._options(request, blocks=False), _name(request, "/explain")
+        options, name = self._read_options(request, blocks=False), _name(request, "/explain")
         result = await self._read(request, lambda client: client.explain(name, options), options)
         return self._answer(request, explained_json(result.value, options.consistency), result, options, NO_INDEX)
 
@@ -97,38 +111,29 @@ class QueryEndpoints:
     def _answer(
         self, request: Request, body: bytes, result: Result[Any], options: ReadOptions, index: int, cache: tuple[Header, ...] = ()
     ) -> Answer:
-        answer = render_encoded(request, body, self._settings)
         contact = Contact(known_leader=result.known_leader, last_contact_ms=result.last_contact_ms)
-        return Answer(answer.status, (*answer.headers, *cache, LEVEL[options.consistency], *contact_headers(index, contact)), answer.body)
+        return self._encoded(request, body, (*cache, LEVEL[options.consistency], *contact_headers(index, contact)))
 
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
         try:
-            return await self._queries.ask(call, self._datacenter(request))
+            return await self._backends.queries.ask(call, self._other(request))
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
     async def _read(self, request: Request, call: Callable[[QueryClient], Awaitable[Result[T]]], options: ReadOptions) -> Result[T]:
         """The result of a read. A blocking query takes one of the slots that all of them share."""
-        datacenter = self._datacenter(request)
         with self._query_slots if options.wait_index else nullcontext():
             try:
-                return await self._queries.ask(call, datacenter)
+                return await self._backends.queries.ask(call, self._other(request))
             except NotFound:
                 raise _not_found() from None
             except RostraError as error:
                 raise _failed(error) from error
 
-    def _options(self, request: Request, *, blocks: bool = True) -> ReadOptions:
-        settings = self._settings
-        options = read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+    def _read_options(self, request: Request, *, blocks: bool = True) -> ReadOptions:
+        options = self._options(request)
         return ReadOptions(options.consistency, options.index, options.wait_s) if blocks else ReadOptions(options.consistency)
-
-    def _datacenter(self, request: Request) -> str:
-        """The other datacenter that the request names, or an empty string. Refuses namespaces and partitions."""
-        check_partition(request)
-        check_namespace(request)
-        return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
 
 
 def _name(request: Request, ending: str) -> str:

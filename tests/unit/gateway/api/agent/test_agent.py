@@ -12,10 +12,7 @@ from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Se
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.agent import LocalCheck
-from rostra.gateway.api.agent.local import LocalEndpoints
 from rostra.gateway.http.request import Request
-from rostra.gateway.reads.reads import QuerySlots
-from rostra.gateway.settings import GatewaySettings
 
 from ...conftest import World, until
 
@@ -132,7 +129,7 @@ async def test_thousands_of_services_are_shown_a_slice_at_a_time(world: World) -
     world.agent.services = {f"s{number:05}": Service(f"s{number:05}", "<web>", tags=("a",)) for number in range(5000)}
     turns = 0
 
-    showing = asyncio.ensure_future(LocalEndpoints(world.agent, QuerySlots(1), GatewaySettings()).services(Request()))
+    showing = asyncio.ensure_future(world.role.table.by_path["/v1/agent/services"]["GET"].handle(Request()))
     while not showing.done():
         turns += 1
         await asyncio.sleep(0)

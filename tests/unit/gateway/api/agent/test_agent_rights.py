@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from typing import Any
+from unittest.mock import MagicMock
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.errors import PermissionDenied
 from rostra.gateway.api.agent.agent import AgentEndpoints
+from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.keyring import KeyringEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
@@ -22,7 +24,7 @@ from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
 from tests.unit.common.views.known_tokens import callers_of
 
-from ...small_hub import SmallAgent, SmallDatacenters, SmallGossip, SmallHub
+from ...small_hub import SmallDatacenters, SmallGossip, SmallHub
 
 RULES = {
     "all": 'node_prefix "" { policy = "read" }\nkeyring = "write"',
@@ -49,17 +51,11 @@ class World:
         catalog: Any = Catalog()
         datacenters: Any = SmallDatacenters()
         self.gossip = gossip
-        self.agent = AgentEndpoints(SmallAgent(), gossip, SETTINGS, callers)
-        self.keyring = KeyringEndpoints(gossip, SETTINGS, callers)
-        self.coordinates = CoordinateEndpoints(
-            gossip=gossip,
-            nodes=NodeCoordinates(gossip, catalog, callers),
-            reader=SmallHub(),
-            datacenters=datacenters,
-            query_slots=QuerySlots(10),
-            settings=SETTINGS,
-            callers=callers,
-        )
+        backends = MagicMock(gossip=gossip, reader=SmallHub(), datacenters=datacenters, callers=callers, authorize=None)
+        context = Context(backends, SETTINGS, QuerySlots(10))
+        self.agent = AgentEndpoints(context)
+        self.keyring = {route.method: route.handle for route in KeyringEndpoints(context).routes()}
+        self.coordinates = CoordinateEndpoints(context, NodeCoordinates(gossip, catalog, callers))
 
 
 @pytest.fixture
@@ -104,10 +100,10 @@ async def test_the_keyring_is_refused_with_the_texts_of_consul(world: World) -> 
     for secret, may_read, may_write in (("all", True, True), ("db", True, False), ("none", False, False), ("", False, False)):
         with acting_for(secret):
             for endpoint, is_permitted, text in (
-                (world.keyring.list_keys, may_read, "Reading keyring denied by ACLs"),
-                (world.keyring.install, may_write, "Modifying keyring denied due to ACLs"),
-                (world.keyring.use, may_write, "Modifying keyring denied due to ACLs"),
-                (world.keyring.remove, may_write, "Modifying keyring denied due to ACLs"),
+                (world.keyring["GET"], may_read, "Reading keyring denied by ACLs"),
+                (world.keyring["POST"], may_write, "Modifying keyring denied due to ACLs"),
+                (world.keyring["PUT"], may_write, "Modifying keyring denied due to ACLs"),
+                (world.keyring["DELETE"], may_write, "Modifying keyring denied due to ACLs"),
             ):
                 world.gossip.key_calls.clear()
                 if is_permitted:

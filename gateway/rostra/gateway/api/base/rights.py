@@ -1,0 +1,59 @@
+"""The rights that a route needs (https://developer.hashicorp.com/consul/api-docs, "ACL Required").
+
+The guard refuses a request by the rights of its route, so an edit changes who may do what. Only rights on names that the guard cannot know
+are decided where the data is: in the catalog, and in the agent for its own state. ``/v1/acl/explain`` shows both kinds.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.access.levels import Level, Resource
+
+
+class On(enum.Enum):
+    """What a right is needed on."""
+
+    PATH = enum.auto()
+    """The name in the path."""
+    BELOW = enum.auto()
+    """Every name that begins with the one in the path."""
+    AGENT = enum.auto()
+    """The node of the agent."""
+    ELSEWHERE = enum.auto()
+    """A name in the body, or in the record whose ID is in the path."""
+    ALL = enum.auto()
+    """Every name. Also for resources without names."""
+
+
+class Right(Struct, frozen=True):
+    """With ``hides``, a request without the right succeeds, but its answer lacks the entries. Of several rights with ``either``, one
+    suffices."""
+
+    resource: Resource
+    level: Level
+    on: On = On.ALL
+    hides: bool = False
+    either: bool = False
+
+
+READ: Final = Level.READ
+WRITE: Final = Level.WRITE
+
+SEE_NODES: Final = Right(Resource.NODE, READ, hides=True)
+SEE_SERVICES: Final = Right(Resource.SERVICE, READ, hides=True)
+SEE_KEYS: Final = Right(Resource.KEY, READ, hides=True)
+SEE_SESSIONS: Final = Right(Resource.SESSION, READ, hides=True)
+WRITE_NODE: Final = Right(Resource.NODE, WRITE, On.ELSEWHERE)
+WRITE_SERVICE: Final = Right(Resource.SERVICE, WRITE, On.ELSEWHERE)
+
+NO_RIGHTS: Final = ()
+ACL_READ: Final = (Right(Resource.ACL, READ),)
+ACL_WRITE: Final = (Right(Resource.ACL, WRITE),)
+OPERATOR_READ: Final = (Right(Resource.OPERATOR, READ),)
+OPERATOR_WRITE: Final = (Right(Resource.OPERATOR, WRITE),)
+AGENT_READ: Final = (Right(Resource.AGENT, READ, On.AGENT),)
+AGENT_WRITE: Final = (Right(Resource.AGENT, WRITE, On.AGENT),)

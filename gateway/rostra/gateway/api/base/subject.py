@@ -1,0 +1,55 @@
+"""The base of the classes whose methods are endpoints."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from msgspec import Struct
+
+from rostra.common.views.reader import Outcome
+from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
+from rostra.gateway.api.base.remote_datacenters import other_datacenter
+from rostra.gateway.api.base.upstreams import Backends
+from rostra.gateway.http.answer import Answer, Header
+from rostra.gateway.http.encoding import encode_json
+from rostra.gateway.http.render import render_encoded
+from rostra.gateway.http.request import ReadOptions, Request, read_options
+from rostra.gateway.reads.reads import QuerySlots
+from rostra.gateway.settings import GatewaySettings
+
+
+class Context(Struct, frozen=True):
+    """What all endpoints get. Each blocking query takes one of the ``query_slots``."""
+
+    backends: Backends
+    settings: GatewaySettings
+    query_slots: QuerySlots
+
+
+class Subject:
+    """The endpoints of one subject. A subclass lists them in its method ``routes``."""
+
+    def __init__(self, context: Context) -> None:
+        self._backends = context.backends
+        self._settings = context.settings
+        self._query_slots = context.query_slots
+
+    def _other(self, request: Request) -> str:
+        """The datacenter that the request names, or an empty string if it is this one."""
+        return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+
+    def _options(self, request: Request) -> ReadOptions:
+        settings = self._settings
+        return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
+
+    def _command(
+        self, read: Callable[[Request], tuple[CommandT, str]], answer: Callable[[Request, CommandT, Outcome], Answer]
+    ) -> CommandEndpoint[CommandT]:
+        return CommandEndpoint(read, answer, self._backends.writer, self._backends.datacenters, self._settings.datacenter)
+
+    def _json(self, request: Request, value: object, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
+        return self._encoded(request, encode_json(value), headers, status=status)
+
+    def _encoded(self, request: Request, body: bytes, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
+        """An answer with a body that is JSON on one line already."""
+        return render_encoded(request, body, self._settings, status=status, headers=headers)
