@@ -19,7 +19,7 @@ from rostra.gateway.settings import GatewaySettings
 
 def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, Reads]:
     """The routes, and the reads that answer from the views of this datacenter."""
-    nodes = NodeCoordinates(backends.gossip, backends.coordinates, backends.callers)
+    nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers)
     reads = Reads(backends.reader, nodes, settings)
     context, table = Context(backends, settings, reads.query_slots), Table()
     catalog = AllDatacenters(context, reads)

@@ -17,7 +17,6 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.folder import DataFolder
     from rostra.agent.process import Role
     from rostra.agent.tokens import AgentTokens
-    from rostra.agent.upstream.any_catalog import AnyCatalog
     from rostra.agent.upstream.datacenters import DatacenterViews
     from rostra.agent.wiring import Wiring
     from rostra.common.config import Settings
@@ -25,7 +24,7 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.common.model.identity import Identity
     from rostra.common.views.hub import Hub
     from rostra.common.views.reader import CatalogWriter
-    from rostra.common.views.upstreams import Upstreams
+    from rostra.common.views.servers import Servers
 
 
 class Assembly(Struct):
@@ -47,9 +46,7 @@ class Assembly(Struct):
     is_catalog_closed: Callable[[], bool] = lambda: False
     """Whether the catalog in this process refuses everything, because it lacks the ``acl`` block."""
     hub: Hub | None = None
-    upstreams: Upstreams | None = None
-    """The catalogs from which ``hub`` gets its views."""
-    catalogs: AnyCatalog | None = None
+    servers: Servers | None = None
     datacenters: DatacenterViews | None = None
     tokens: AgentTokens | None = None
     """The agent's own tokens; None: this process has no ``acl`` block."""

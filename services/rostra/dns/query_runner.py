@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
-from typing import Final, Protocol, TypeVar
+from collections.abc import Callable
+from typing import Final
 
 from rostra.common.durations import parse_duration
 from rostra.common.model.consistency import Consistency
@@ -15,27 +15,17 @@ from rostra.dns.core.found_queries import FoundQuery
 from rostra.dns.core.settings import DnsSettings
 from rostra.errors import BadRequest, Busy, NotFound, RostraError, Timeout
 
-T = TypeVar("T")
-
 TIMEOUT_S: Final = 4.0
 """Resolvers wait 5 s."""
 EXECUTION_S: Final = 3.5
 """The servers stop asking other datacenters when this time is over. One that does not answer takes a second."""
 
 
-class QueryApi(Protocol):
-    """``QueryService`` of the servers."""
-
-    async def ask(self, call: Callable[[QueryClient], Awaitable[T]], datacenter: str = "") -> T:
-        """The result of one call to a server of the datacenter; empty: this one. Raises ``NoPath``."""
-        ...
-
-
 class QueryRunner:
     """Questions for queries may take half of the places for questions that wait, so that a slow catalog does not hold up other questions.
     Questions of one client that wait for the same query share an execution, if answers may be stale."""
 
-    def __init__(self, queries: QueryApi, node: str, token: Callable[[], str] = lambda: "") -> None:
+    def __init__(self, queries: QueryClient, node: str, token: Callable[[], str] = lambda: "") -> None:
         """``node`` is that of the agent. ``token`` returns the token that questions act for."""
         self._queries = queries
         self._node = node
@@ -83,9 +73,7 @@ class QueryRunner:
         try:
             with acting_for(self._token()):
                 async with asyncio.timeout(TIMEOUT_S):
-                    result = await self._queries.ask(
-                        lambda one: one.execute(query, options, asker=asker, timeout_s=EXECUTION_S), datacenter
-                    )
+                    result = await self._queries.of(datacenter).execute(query, options, asker=asker, timeout_s=EXECUTION_S)
         except (NotFound, BadRequest):  # the catalog refuses names that no query can have, and the ID of a template
             return None
         except TimeoutError:

@@ -24,6 +24,7 @@ from typing import Any
 
 import pytest
 
+from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
 
@@ -126,15 +127,24 @@ class Gateway:
         self._thread = threading.Thread(target=self.loop.run_forever)
         self._thread.start()
         settings = GatewaySettings(http_port=0, node_name="n1", pretty=True)
-        gossip, raft, dns = self.small.SmallGossip(), self.small.SmallRaft(self.hub), self.small.SmallDns()
-        coordinates, events = self.small.SmallCoordinates(), self.small.SmallEvents()
-        upstreams = (self.hub, self.hub, self.agent, gossip, raft, dns)
-        keys, sessions = small_keys.SmallKeys(self.hub), small_keys.SmallSessions(self.hub)
-        queries = load_small("small_queries").SmallQueries(self.hub)
-        console = load_small("console_servicer")
-        served = {"keys": keys, "sessions": sessions, "queries": queries}
-        served |= {"console": console.SmallConsole(), "explanations": console.SmallExplanations()}
-        self.role = GatewayRole(*upstreams, settings, coordinates=coordinates, events=events, event_sender=events, **served)
+        small, raft, events = self.small, self.small.SmallRaft(self.hub), self.small.SmallEvents()
+        backends = Backends(
+            reader=self.hub,
+            writer=self.hub,
+            datacenters=small.SmallDatacenters(others=()),
+            agent=self.agent,
+            events=events,
+            gossip=small.SmallGossip(),
+            dns=small.SmallDns(),
+            raft=raft,
+            catalog=small.SmallClient(raft, small.SmallAutopilot(), small.SmallCoordinates(), events),
+            keys=small.SmallClient(small_keys.SmallKeys(self.hub)),
+            sessions=small.SmallClient(small_keys.SmallSessions(self.hub)),
+            queries=load_small("small_queries").SmallQueries(self.hub),
+            console=load_small("console_servicer").SmallConsole(),
+            snapshots=small.SmallClient(small.SmallSnapshots()),
+        )
+        self.role = GatewayRole(backends, settings)
         self.run(self.role.start())
         host, _, port = self.role.addresses[0].rpartition(":")
         self.server = Server(host, int(port))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable
+from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import dns.message
@@ -42,15 +43,14 @@ class Queries:
     def put(self, name: str, *instances: ServiceInstance, ttl: str = "", datacenter: str = "dc1", is_sorted: bool = False) -> None:
         self.found[name] = Found("web", instances, ttl, datacenter, int(datacenter != "dc1"), is_sorted)
 
-    async def ask(self, call: Callable[[Any], Awaitable[Any]], datacenter: str = "") -> Any:
-        self._datacenter = datacenter
+    def of(self, datacenter: str) -> Any:
+        return SimpleNamespace(execute=partial(self._execute, datacenter))
+
+    async def _execute(self, datacenter: str, query: str, options: Any, *, asker: Asker, timeout_s: float) -> Result[Found]:
         await self.answers.wait()
         if datacenter == "dc9":
             raise NoPath
-        return await call(self)
-
-    async def execute(self, query: str, options: Any, *, asker: Asker, timeout_s: float) -> Result[Found]:
-        self.asked.append((query, self._datacenter, TOKEN.get(), asker))
+        self.asked.append((query, datacenter, TOKEN.get(), asker))
         self.levels.append(options.consistency)
         if query == "template":
             raise BadRequest("prepared query templates can only be resolved up by name, not by ID")

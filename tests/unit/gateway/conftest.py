@@ -12,8 +12,8 @@ import msgspec
 import pytest
 from prometheus_client import REGISTRY
 
-from rostra.errors import NoPath
-from rostra.gateway.api.base.upstreams import AclApi, Backends
+from rostra.common.role_clients.access import AccessClient
+from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
 
@@ -21,6 +21,7 @@ from .console_servicer import SmallConsole, SmallExplanations
 from .small_hub import (
     SmallAgent,
     SmallAutopilot,
+    SmallClient,
     SmallCoordinates,
     SmallDatacenters,
     SmallDns,
@@ -111,8 +112,8 @@ class World:
         self.agent = SmallAgent()
         self.gossip = SmallGossip()
         self.dns = SmallDns()
-        self.raft = SmallRaft(self.hub)
         self.raft_of_dc2 = SmallRaft(self.hub)
+        self.raft = SmallRaft(self.hub, dc2=self.raft_of_dc2)
         self.datacenters = SmallDatacenters()
         self.autopilot = SmallAutopilot()
         self.snapshots = SmallSnapshots()
@@ -123,7 +124,7 @@ class World:
         self.queries = SmallQueries(self.hub)
         self.console = SmallConsole()
         self.explanations = SmallExplanations()
-        self.acl: AclApi | None = None
+        self.acl: AccessClient | None = None
         self.drain_s = 0.0
         self._connections: list[Connection] = []
         self._shown = {way: requests_shown(way) for way in ("memo", "view", "catalog")}
@@ -156,24 +157,16 @@ class World:
             raft=self.raft,
             dns=SimpleNamespace(query_for=self.dns.query_for, explain=self.explanations.explain),
             datacenters=self.datacenters,
-            autopilot=self.autopilot,
-            snapshots=self.snapshots,
-            servers_elsewhere=self._servers_of,
-            coordinates=self.coordinates,
+            catalog=SmallClient(self.raft, self.autopilot, self.coordinates, self.events),
+            snapshots=SmallClient(self.snapshots),
             events=self.events,
-            event_sender=self.events,
-            keys=self.keys,
-            sessions=self.sessions,
+            keys=SmallClient(self.keys),
+            sessions=SmallClient(self.sessions),
             queries=self.queries,
             console=self.console,
             acl=self.acl,
         )
         return GatewayRole(backends, settings)
-
-    def _servers_of(self, datacenter: str) -> SmallRaft:
-        if datacenter != "dc2":
-            raise NoPath
-        return self.raft_of_dc2
 
     async def connect(self) -> Connection:
         host, _, port = self.role.addresses[0].rpartition(":")

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from collections.abc import Sequence
+from typing import Any
 
 from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.rpc.caller import TOKEN
@@ -14,8 +14,6 @@ from rostra.errors import NoPath, RostraError
 from rostra.v1 import console_pb2 as console
 from rostra.v1 import dns_pb2
 from rostra.v1.console_pb2_grpc import ConsoleServiceServicer, add_ConsoleServiceServicer_to_server
-
-T = TypeVar("T")
 
 
 class SmallConsole(ConsoleServiceServicer):
@@ -38,12 +36,12 @@ class SmallConsole(ConsoleServiceServicer):
         self._changed.set()
         self._changed = asyncio.Event()
 
-    async def ask(self, call: Callable[[ConsoleClient], Awaitable[T]], datacenter: str = "") -> T:
+    def of(self, datacenter: str) -> ConsoleClient:
         if datacenter not in ("", "dc2"):
             raise NoPath
         if self.failure is not None:
             raise self.failure
-        return await call(ConsoleClient(self._channel, datacenter))
+        return ConsoleClient(self._channel, datacenter)
 
     async def _answer(self, request: Any, kind: type) -> Any:
         self.asked.append(request)

@@ -6,8 +6,6 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from grpc import aio
-
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.role_clients.access import AccessClient
@@ -26,17 +24,6 @@ def check_rules(rules: str) -> Sequence[str]:
     return ["foo is no resource\nof ours"] if "foo" in rules else []
 
 
-class CatalogAccess(AccessClient):
-    """Access control as the gateway asks for it."""
-
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        super().__init__(channel, datacenter)
-        self._channel = channel
-
-    def of(self, datacenter: str) -> CatalogAccess:
-        return CatalogAccess(self._channel, datacenter)
-
-
 @asynccontextmanager
 async def guarded_gateway(folder: Path, *, is_open: bool = False) -> AsyncIterator[World]:
     """Started, and access control has begun. ``is_open``: requests without a token may do everything."""
@@ -49,7 +36,7 @@ async def guarded_gateway(folder: Path, *, is_open: bool = False) -> AsyncIterat
     if is_open:
         await catalog.role.writes.write(EVERYBODY_MANAGES)
     world = World()
-    world.acl = CatalogAccess(catalog.channel)
+    world.acl = AccessClient(catalog.channel)
     await world.start()
     yield world
     await world.stop()

@@ -6,6 +6,7 @@ import asyncio
 import base64
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -188,6 +189,21 @@ class SmallHub:
 
     async def caught_up(self, index: int, *, timeout_s: float) -> bool:
         return True
+
+
+class SmallClient:
+    """A role client whose methods are those of small services. They get another datacenter as an argument."""
+
+    def __init__(self, *services: object, datacenter: str = "") -> None:
+        self._services = services
+        self._datacenter = datacenter
+
+    def of(self, datacenter: str) -> SmallClient:
+        return SmallClient(*self._services, datacenter=datacenter)
+
+    def __getattr__(self, name: str) -> Callable[..., object]:
+        method = next(getattr(service, name) for service in self._services if hasattr(service, name))
+        return partial(method, datacenter=self._datacenter) if self._datacenter else method
 
 
 class SmallGossip:
@@ -376,8 +392,9 @@ class SmallDns:
 class SmallRaft:
     """Servers of which the first leads, as long as the hub says so."""
 
-    def __init__(self, hub: SmallHub) -> None:
+    def __init__(self, hub: SmallHub, **elsewhere: SmallRaft) -> None:
         self._hub = hub
+        self._datacenters = {"": self, **elsewhere}
         self.asked: list[str] = []
         self.members = [
             RaftMember("id-1", "store-1", "n1", "127.0.0.1:8300", True),
@@ -392,15 +409,20 @@ class SmallRaft:
     async def peers(self) -> Sequence[str]:
         return ["127.0.0.1:8300"]
 
-    async def configuration(self, *, stale: bool = False) -> Configuration:
-        self.asked.append("stale" if stale else "leader")
-        return Configuration(7, "cluster", self.members, "id-1")
+    async def get_servers(self, *, from_leader: bool = True, datacenter: str = "") -> Configuration:
+        self._in(datacenter).asked.append("leader" if from_leader else "stale")
+        return Configuration(7, "cluster", self._in(datacenter).members, "id-1")
 
-    async def remove(self, member: RaftMember) -> None:
-        self.members.remove(member)
+    async def remove_server(self, member: RaftMember, datacenter: str = "") -> None:
+        self._in(datacenter).members.remove(member)
 
-    async def transfer_leader(self, node_id: str = "") -> None:
-        self.asked.append(f"transfer to {node_id or 'anyone'}")
+    async def hand_over_leadership(self, node_id: str = "", datacenter: str = "") -> None:
+        self._in(datacenter).asked.append(f"transfer to {node_id or 'anyone'}")
+
+    def _in(self, datacenter: str) -> SmallRaft:
+        if datacenter not in self._datacenters:
+            raise NoPath
+        return self._datacenters[datacenter]
 
 
 class SmallAutopilot:
@@ -433,8 +455,8 @@ class SmallAutopilot:
 class SmallDatacenters:
     """``dc2`` beside ``dc1``, with views of its own."""
 
-    def __init__(self) -> None:
-        self.hubs = {"dc2": SmallHub()}
+    def __init__(self, others: Sequence[str] = ("dc2",)) -> None:
+        self.hubs = {name: SmallHub() for name in others}
         self.places: Mapping[str, Coordinate] = {"far": Coordinate()}
 
     def reach(self, datacenter: str) -> SmallHub:
@@ -462,7 +484,7 @@ class SmallCoordinates:
         self.registered = {"ext"}
         self.looks = 0
 
-    async def list_told_coordinates(self) -> Mapping[str, Coordinate]:
+    async def list_node_coordinates(self, timeout_s: float, *, told_only: bool) -> Mapping[str, Coordinate]:
         self.looks += 1
         return dict(self.told)
 

@@ -27,10 +27,10 @@ class SmallKeys:
         self.datacenters = {""}
         """Those that have these keys."""
 
-    def get_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
+    def find_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
         return self._get(keys) if self.near and (self.hub.leader or consistency is Consistency.STALE) else None
 
-    async def get(self, keys: Sequence[bytes], consistency: Consistency, datacenter: str = "") -> FoundKeys:
+    async def find(self, keys: Sequence[bytes], consistency: Consistency, datacenter: str = "") -> FoundKeys:
         self._check(consistency, datacenter)
         return self._get(keys)
 
@@ -59,13 +59,13 @@ class SmallKeys:
 
         return ListedKeys(found.index, self.hub.contact, parts())
 
-    async def transact(self, transaction: Transaction, consistency: Consistency, datacenter: str = "") -> TransactionResult:
+    async def transact(self, transaction: Transaction, consistency: Consistency, datacenter: str = "") -> tuple[int, TransactionResult]:
         self._check(consistency, datacenter)
         if is_read_only(transaction):
-            return read_transaction(self.hub.state, transaction)
+            return 0, read_transaction(self.hub.state, transaction)
         result = self.hub.apply_outcome(transaction).transaction
         assert result is not None
-        return result
+        return self.hub.state.applied_index, result
 
     async def read(self, transaction: Transaction, consistency: Consistency, datacenter: str = ""):
         self._check(consistency, datacenter)
@@ -86,11 +86,11 @@ class SmallSessions:
     def __init__(self, hub: Any) -> None:
         self.hub = hub
 
-    async def create(self, session: Session, datacenter: str = "") -> str:
+    async def create(self, session: Session, datacenter: str = "") -> tuple[str, int]:
         self._check(datacenter)
         session = replace(session, id=str(uuid.uuid4()))
         self.hub.apply(CreateSession(session))
-        return session.id
+        return session.id, self.hub.state.applied_index
 
     async def destroy(self, session_id: str, datacenter: str = "") -> None:
         self._check(datacenter)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
@@ -29,27 +29,27 @@ class SmallQueries:
         self.failure: RostraError | None = None
         self.failovers = 0
 
-    async def ask(self, call: Callable[[Any], Awaitable[T]], datacenter: str = "") -> T:
+    def of(self, datacenter: str) -> SmallQueries:
         if datacenter not in self.datacenters:
             raise NoPath
         if self.failure is not None:
             raise self.failure
-        return await call(self)
+        return self
 
-    async def create(self, query: PreparedQuery, *, request_id: bytes) -> tuple[str, int]:
+    async def create(self, query: PreparedQuery) -> tuple[str, int]:
         if not query.name:
             raise BadRequest("Invalid prepared query: Must be bound to a session")
         stored = replace(query, id=str(uuid.uuid4()), create_index=7, modify_index=7)
         self.stored[stored.id] = stored
         return stored.id, 7
 
-    async def update(self, query: PreparedQuery, *, request_id: bytes) -> int:
+    async def update(self, query: PreparedQuery) -> int:
         if query.id not in self.stored:
             raise NotFound(f"Cannot modify non-existent prepared query: '{query.id}'")
         self.stored[query.id] = query
         return 8
 
-    async def delete(self, query_id: str, *, request_id: bytes) -> int:
+    async def delete(self, query_id: str) -> int:
         if self.stored.pop(query_id, None) is None:
             raise NotFound(f"Cannot modify non-existent prepared query: '{query_id}'")
         return 9

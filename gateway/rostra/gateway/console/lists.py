@@ -10,7 +10,7 @@ import asyncio
 import itertools
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeVar
 from urllib.parse import quote
 
 from google.protobuf.message import Message
@@ -18,6 +18,7 @@ from google.protobuf.message import Message
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.console import ConsoleClient
+from rostra.common.role_clients.dns import DnsClient
 from rostra.errors import BadRequest, NoPath, RostraError, Unsupported
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.console import parameters as read
@@ -37,26 +38,10 @@ MAX_EXPLAINED: Final = 50
 """Most services of one node whose instances are explained: each needs a view of the service."""
 
 
-class ConsoleData(Protocol):
-    """``ConsoleService`` of the servers."""
-
-    async def ask(self, call: Callable[[ConsoleClient], Awaitable[Answer]], datacenter: str = "") -> Answer:
-        """The result of one call to a server of the datacenter; empty: this one. Raises ``NoPath``."""
-        ...
-
-
-class DnsExplanations(Protocol):
-    """The dns role of this process."""
-
-    async def explain(self, service: str, instances: Sequence[tuple[str, str]], *, datacenter: str) -> dns_pb2.ExplainResponse:
-        """Whether DNS answers contain these instances (node and service ID), and if not, why. An empty ``datacenter`` is this one."""
-        ...
-
-
 class Lists:
     """Each public method is a list. With a ``wait_index`` it waits until the list may have changed."""
 
-    def __init__(self, data: ConsoleData, dns: DnsExplanations, datacenter: str) -> None:
+    def __init__(self, data: ConsoleClient, dns: DnsClient, datacenter: str) -> None:
         self._data = data
         self._dns = dns
         self._datacenter = datacenter
@@ -113,7 +98,7 @@ class Lists:
 
     async def _message(self, request: Request, call: Callable[[ConsoleClient], Awaitable[Answer]]) -> Answer:
         try:
-            return await self._data.ask(call, self.elsewhere(request))
+            return await call(self._data.of(self.elsewhere(request)))
         except BadRequest as error:
             where = f"the parameter {error.field}: " if error.field else ""
             raise HttpError(400, f"Bad request: {where}{error}") from error

@@ -79,7 +79,7 @@ class Situation(Subject):
             return None
         try:
             async with asyncio.timeout(ANSWER_S):
-                return await self._backends.autopilot.get_autopilot(datacenter)
+                return await self._backends.catalog.of(datacenter).get_autopilot()
         except NoPath as error:
             raise no_path() from error
         except (RostraError, TimeoutError):

@@ -15,6 +15,7 @@ from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.server import ServerState
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
 from rostra.common.views.barriers import Barrier
 from rostra.common.views.callers import Rights
@@ -22,7 +23,6 @@ from rostra.common.views.reader import BatchWriter
 from rostra.gateway import metrics
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import Date
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.reads.batches import Batch
@@ -73,7 +73,7 @@ class Door:
         self,
         table: Table,
         reads: Reads,
-        keys: KeyApi,
+        keys: KeyValueClient,
         writer: BatchWriter,
         settings: GatewaySettings,
         guard: Guard | None = None,

@@ -16,10 +16,10 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import FoundKey, FoundKeys
 from rostra.common.model.keys import rule_name
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.views.callers import Rights
 from rostra.errors import RostraError
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import KEEPS, Answer, Date, encode, error_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.reads.key_get import KeyGet
@@ -93,7 +93,7 @@ class KeyCycle(ReadyCycle):
             rights = await door.guard.rights(self.secret)
             check_key(rights, get.key)
             with acting_for(self.secret):
-                found = await door.keys.get((get.key,), get.consistency)
+                found = await door.keys.find((get.key,), get.consistency)
             if rights.is_current:
                 return get.answer(found.keys[0], found.contact)
 
@@ -110,7 +110,9 @@ Waiting: TypeAlias = dict[bytes, list[KeyCycle]]
 class KeyBatch:
     """Collects the gets of one consistency, of tokens that may see the same. The catalog is asked with one of these tokens."""
 
-    def __init__(self, keys: KeyApi, consistency: Consistency, spawn: Callable[[Coroutine[Any, Any, None]], object], date: Date) -> None:
+    def __init__(
+        self, keys: KeyValueClient, consistency: Consistency, spawn: Callable[[Coroutine[Any, Any, None]], object], date: Date
+    ) -> None:
         self._keys = keys
         self._consistency = consistency
         self._spawn = spawn
@@ -136,7 +138,7 @@ class KeyBatch:
                 return
             keys = first_keys(waiting)
             with acting_for(_secret(waiting)):
-                found = self._keys.get_at_once(keys, self._consistency)
+                found = self._keys.find_at_once(keys, self._consistency)
         except Exception as error:  # nobody else would answer these requests
             for cycle in _all(waiting or self._take()):
                 cycle.fail(error)
@@ -153,7 +155,7 @@ class KeyBatch:
             while waiting:
                 keys = first_keys(waiting)
                 with acting_for(_secret(waiting)):
-                    found = await self._keys.get(keys, self._consistency)
+                    found = await self._keys.find(keys, self._consistency)
                 _answer(waiting, keys, found)
                 waiting = waiting or self._take()
         except Exception as error:

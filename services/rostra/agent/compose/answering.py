@@ -4,37 +4,37 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
 
 from rostra.agent.assembly import Assembly
 from rostra.agent.parts import ServersPart, ViewsPart
-from rostra.agent.upstream.acl import CatalogAcl
-from rostra.agent.upstream.any_catalog import AnyCatalog
-from rostra.agent.upstream.console import CatalogConsole
-from rostra.agent.upstream.current_catalog import CurrentCatalog
 from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenters
 from rostra.agent.upstream.judge import CatalogJudge
-from rostra.agent.upstream.keys import CatalogKeys, CatalogSessions
-from rostra.agent.upstream.members import CatalogServers, RaftByConsensus, RaftByGossip, ServersByGossip
-from rostra.agent.upstream.queries import CatalogQueries
-from rostra.agent.upstream.snapshots import CatalogSnapshots
+from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, ServersByGossip
 from rostra.common.config import Settings
 from rostra.common.listening import UNIX
 from rostra.common.model.catalog import NO_SEGMENT, Node
 from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
+from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
+from rostra.common.role_clients.keys import KeyValueClient
+from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.tls.contexts import server_context
 from rostra.common.views.callers import DownPolicy
 from rostra.common.views.hub import Hub
 from rostra.common.views.limited_reader import LimitedReader
 from rostra.common.views.reader import Reader
+from rostra.common.views.servers import Servers
 from rostra.common.views.upstreams import Upstreams
 from rostra.errors import ConfigError
 from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc
@@ -68,20 +68,20 @@ def _build_views(assembly: Assembly) -> None:
     settings = assembly.settings
     upstreams: Upstreams = assembly.wiring.catalogs()
     if settings.roles.catalog_by_gossip and not assembly.wiring.is_here("catalog"):
-        upstreams = servers = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
-        assembly.parts.append(ServersPart(servers))
+        upstreams = members = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
+        assembly.parts.append(ServersPart(members))
     role = next(name for name in ("gateway", "dns", "local") if name in settings.roles.run)
+    hold_s = settings.server.rpc_hold_timeout_s
 
     def make_hub(datacenter: str = "") -> Hub:
-        hold_s = settings.server.rpc_hold_timeout_s
         near = None if datacenter else assembly.catalog_writer
         down_policy = _DOWN_POLICIES[settings.acl.down_policy] if settings.acl.enabled else None
         where: dict[str, Any] = {"role": role, "datacenter": datacenter, "near": near, "report_only": settings.acl.report_only}
         where["expects_tokens"] = assembly.node_enforces if assembly.hub is None else assembly.hub.callers.is_on
         return Hub(upstreams, assembly.identity, **where, hold_s=hold_s, rng=assembly.rng, down_policy=down_policy)
 
-    hub = make_hub()
-    assembly.hub, assembly.upstreams = hub, upstreams
+    hub = assembly.hub = make_hub()
+    servers = assembly.servers = Servers(upstreams, hub, hold_s, assembly.rng)
     if (tokens := assembly.tokens) is not None:
 
         def set_recovery() -> None:
@@ -90,10 +90,9 @@ def _build_views(assembly: Assembly) -> None:
         set_recovery()
         tokens.listen(set_recovery)
     assembly.parts.append(ViewsPart(assembly.hub))
-    assembly.catalogs = AnyCatalog(upstreams)
-    assembly.control.authorize = CatalogJudge(upstreams, CurrentCatalog(upstreams, hub), hub.callers).authorize
+    assembly.control.authorize = CatalogJudge(servers, hub.callers).authorize
     if role != "local":
-        assembly.datacenters = DatacenterViews(assembly.identity.datacenter, assembly.catalogs, make_hub)
+        assembly.datacenters = DatacenterViews(assembly.identity.datacenter, CatalogClient(servers), make_hub)
         assembly.parts.append(assembly.datacenters)
 
 
@@ -178,9 +177,8 @@ def _build_dns(assembly: Assembly) -> None:
         datacenters = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, lambda: tokens.for_dns)
     others = None if assembly.datacenters is None else LimitedDatacenters(assembly.datacenters, TOKEN.get)
     for_callers = Readers(LimitedReader(hub, hub.callers, TOKEN.get), others)
-    assert assembly.upstreams is not None
-    catalog = CatalogQueries(CurrentCatalog(assembly.upstreams, hub))
-    queries = QueryRunner(catalog, assembly.identity.name, lambda: tokens.for_dns if tokens is not None else "")
+    assert assembly.servers is not None
+    queries = QueryRunner(QueryClient(assembly.servers), assembly.identity.name, lambda: tokens.for_dns if tokens is not None else "")
     role = DnsRole(reader, first, source=assembly.rng, datacenters=datacenters, near=near, for_callers=for_callers, queries=queries)
     assembly.control.prepare_dns = prepare
     wiring.handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, role.servicer)
@@ -239,40 +237,33 @@ def _build_gateway(assembly: Assembly) -> None:
 
     settings, identity, wiring, hub = assembly.settings, assembly.identity, assembly.wiring, assembly.hub
     assert hub is not None
-    assert assembly.upstreams is not None
+    assert assembly.servers is not None
     https = wiring.certificates.https
     tls = server_context(https, protocols=("http/1.1",), ask_clients=https.settings.verify_incoming) if https is not None else None
     if not wiring.is_here("dns"):
         _build_dns(assembly)
-    catalogs = assembly.catalogs
-    assert catalogs is not None
     raft = (
-        RaftByConsensus(catalogs, ConsensusClient(wiring.channel("consensus")), hub)
+        RaftByConsensus(ConsensusClient(wiring.channel("consensus")), hub)
         if identity.server and wiring.reaches("consensus")
-        else RaftByGossip(catalogs, assembly.gossip(), identity.datacenter, hub)
+        else RaftByGossip(assembly.gossip(), identity.datacenter, hub)
     )
-    current = CurrentCatalog(assembly.upstreams, hub)
-    dns = DnsClient(wiring.in_process)
     assert assembly.datacenters is not None
     backends = Backends(
         reader=hub,
         writer=hub,
-        agent=AgentClient(wiring.channel("local")),
-        gossip=assembly.gossip(),
-        raft=raft,
-        dns=dns,
-        events=EventClient(wiring.channel("local")),
-        event_sender=catalogs,
-        keys=CatalogKeys(current),
-        sessions=CatalogSessions(current),
-        queries=CatalogQueries(current),
-        console=CatalogConsole(current),
         datacenters=assembly.datacenters,
-        autopilot=catalogs,
-        snapshots=CatalogSnapshots(current),
-        servers_elsewhere=partial(CatalogServers, catalogs),
-        coordinates=catalogs,
-        acl=CatalogAcl(current, hub) if assembly.tokens is not None else None,
+        agent=AgentClient(wiring.channel("local")),
+        events=EventClient(wiring.channel("local")),
+        gossip=assembly.gossip(),
+        dns=DnsClient(wiring.in_process),
+        raft=raft,
+        catalog=CatalogClient(assembly.servers),
+        keys=KeyValueClient(assembly.servers),
+        sessions=SessionClient(assembly.servers),
+        queries=QueryClient(assembly.servers),
+        console=ConsoleClient(assembly.servers),
+        snapshots=SnapshotClient(assembly.servers),
+        acl=AccessClient(assembly.servers) if assembly.tokens is not None else None,
         callers=hub.callers,
         authorize=assembly.control.authorize,
         default_token=lambda: assembly.tokens.for_requests if assembly.tokens is not None else "",

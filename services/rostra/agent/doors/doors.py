@@ -19,6 +19,7 @@ from rostra.common.model.addresses import host_port
 from rostra.common.rpc.doors import Door, Readiness
 from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener, Peer
 from rostra.common.tls.connector import CertificateNames
@@ -72,7 +73,8 @@ def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: 
     if not wiring.is_here("catalog") and wiring.addresses("catalog"):
         from rostra.common.rpc.forward import forward
 
-        handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog")))
+        limit_s = call_limit_s(assembly.settings.server.rpc_hold_timeout_s)
+        handlers.merge(forward(SERVICES_OF["catalog"], wiring.channel("catalog"), limit_s))
     handlers.merge(wiring.handlers)
     operators = OperatorsByCatalog(wiring.channel("catalog"))  # type: ignore[abstract] # only the methods for tokens
     for_tokens.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, operators)

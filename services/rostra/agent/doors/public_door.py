@@ -14,7 +14,6 @@ from rostra.agent.doors.default_token import with_default_token
 from rostra.agent.doors.gossip_servicer import PublicGossip
 from rostra.agent.doors.http_rules import with_http_rules
 from rostra.agent.doors.parts import SERVICES_OF, credentials, socket_ownership
-from rostra.agent.upstream.current_catalog import CurrentCatalog
 from rostra.agent.upstream.server_channel import ServerChannel
 from rostra.common.accepting import GRPC_SHARE, open_files_limit
 from rostra.common.listening import UNIX
@@ -24,6 +23,7 @@ from rostra.common.rpc.doors import Door, Readiness
 from rostra.common.rpc.forward import forward, readiness
 from rostra.common.rpc.gate import guarded
 from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
@@ -51,20 +51,19 @@ def public_door(assembly: Assembly, here: Readiness) -> Door:
 
 def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     """Returns the services of port 8502 and their readiness: the public services, in this process or forwarded to another one."""
-    wiring, hub = assembly.wiring, assembly.hub
+    wiring, hub, servers = assembly.wiring, assembly.hub, assembly.servers
+    limit_s = call_limit_s(assembly.settings.server.rpc_hold_timeout_s)
     handlers, ready = Handlers(), dict(here)
     is_enforced = assembly.settings.acl.enabled and not assembly.settings.acl.report_only  # then only a catalog that the views accept
     for role in FORWARDED_ROLES:
         if wiring.is_here(role):
             continue
         if role == "catalog" and (assembly.settings.roles.catalog_by_gossip or len(wiring.addresses(role)) > 1 or is_enforced):
-            assert assembly.upstreams is not None
-            assert hub is not None
-            current = CurrentCatalog(assembly.upstreams, hub)
-            handlers.merge(_naming_client(forward(SERVICES_OF[role], cast("aio.Channel", ServerChannel(current)))))
-            ready |= {f"rostra.v1.{service}": current.is_known for service in SERVICES_OF[role]}
+            assert servers is not None
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], cast("aio.Channel", ServerChannel(servers)), limit_s)))
+            ready |= {f"rostra.v1.{service}": servers.is_known for service in SERVICES_OF[role]}
         elif wiring.addresses(role):
-            handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.channel(role))))
+            handlers.merge(_naming_client(forward(SERVICES_OF[role], wiring.channel(role), limit_s)))
             ready |= readiness(SERVICES_OF[role], wiring.channel(role))
     handlers.merge(wiring.handlers)
     if hub is not None and wiring.reaches("gossip"):

@@ -12,18 +12,17 @@ from typing import Any, Final
 from grpc import aio
 
 from rostra.agent.assembly import Assembly
-from rostra.agent.upstream.in_turn import ask_in_turn
 from rostra.common.access.levels import Resource
 from rostra.common.access.questions import Question
 from rostra.common.durable import replace_file
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server, server_address
 from rostra.common.role_clients.access import AccessClient
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient
 from rostra.common.rpc.who_may_call import Right
+from rostra.common.views.servers import ask_in_turn
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
-from rostra.v1 import acl_replication_pb2, acl_replication_pb2_grpc
 
 log = logging.getLogger("rostra.agent")
 
@@ -92,7 +91,7 @@ class DoorRights:
 
         members, _ = await self._assembly.gossip().list_members("lan", MemberStatus.ALIVE)
         addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
-        return await ask_in_turn(addresses, ask_at, NoServers(), again=True)
+        return await ask_in_turn(addresses, ask_at, NoServers())
 
     async def _keep_looking(self) -> None:
         while True:
@@ -101,9 +100,8 @@ class DoorRights:
 
     async def _look(self) -> None:
         """Only a catalog with access control has this method. While the catalog is silent, its last answer counts."""
-        stub = acl_replication_pb2_grpc.AclReplicationServiceStub(self._assembly.wiring.channel("catalog"))
         try:
-            await answer_of(stub.GetAclReplication(acl_replication_pb2.GetAclReplicationRequest(), timeout=LOOK_S))
+            await AccessReplicationClient(self._assembly.wiring.channel("catalog")).status(LOOK_S)
         except Unsupported:
             catalog = CatalogStreamClient(self._assembly.wiring.channel("catalog"), self._assembly.identity, "consensus")
             with contextlib.suppress(RostraError):  # a catalog that lacks the block beside servers that have it is closed

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from rostra.agent.upstream.any_catalog import AnyCatalog
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
+from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.views.hub import Hub
 from rostra.common.views.limited_reader import LimitedReader
 from rostra.errors import NoPath, RostraError
@@ -43,7 +43,7 @@ class DatacenterViews:
 
     name = "datacenters"
 
-    def __init__(self, own: str, catalogs: AnyCatalog, make_hub: Callable[[str], Hub]) -> None:
+    def __init__(self, own: str, catalogs: CatalogClient, make_hub: Callable[[str], Hub]) -> None:
         self._own = own
         self._catalogs = catalogs
         self._make_hub = make_hub
@@ -77,7 +77,7 @@ class DatacenterViews:
         known = self._known.get(datacenter.lower())
         if known is None:
             raise NoPath
-        return await self._catalogs.list_node_coordinates(known.name)
+        return await self._catalogs.of(known.name).list_node_coordinates()
 
     async def list(self) -> Sequence[str]:
         """Returns the names of all datacenters, nearest first. Raises if no catalog answers."""

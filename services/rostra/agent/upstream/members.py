@@ -1,4 +1,4 @@
-"""Finds the servers: from the gossip member list, from consensus, or through a catalog."""
+"""Finds the servers: from the gossip member list, or from consensus."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from typing import Final, Protocol
 
-from rostra.agent.upstream.any_catalog import AnyCatalog
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_rostra_agent, is_server, server_address
-from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
+from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
+from rostra.common.views.hub import Hub
 from rostra.common.views.upstreams import Upstream
 from rostra.errors import RostraError
 
@@ -92,65 +92,34 @@ class ServersByGossip:
         return is_server(member.tags, self._identity.datacenter) and member.status is not MemberStatus.LEFT
 
 
-class CatalogServers:
-    """The Raft configuration of a datacenter; empty: this one. A catalog judges each request, and records the changes."""
-
-    def __init__(self, catalogs: AnyCatalog, datacenter: str = "") -> None:
-        self._catalogs = catalogs
-        self._datacenter = datacenter
-
-    async def configuration(self, *, stale: bool = False) -> Configuration:
-        return await self._catalogs.get_servers(self._datacenter, stale=stale)
-
-    async def remove(self, member: RaftMember) -> None:
-        await self._catalogs.remove_server(member, self._datacenter)
-
-    async def transfer_leader(self, node_id: str = "") -> None:
-        await self._catalogs.hand_over_leadership(node_id, self._datacenter)
-
-
-class RaftByGossip(CatalogServers):
+class RaftByGossip:
     """The servers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list."""
 
-    def __init__(self, catalogs: AnyCatalog, gossip: MemberList, datacenter: str, leader: LeaderSource) -> None:
-        super().__init__(catalogs)
+    def __init__(self, gossip: MemberList, datacenter: str, views: Hub) -> None:
         self._gossip = gossip
         self._own = datacenter
-        self._leader = leader
+        self._views = views
 
     async def leader_address(self) -> str:
-        return self._leader.contact.leader_address
+        return self._views.contact.leader_address
 
     async def peers(self) -> Sequence[str]:
         members, _ = await self._gossip.list_members("lan", timeout_s=1.0)
         return sorted(server_address(each) for each in members if is_server(each.tags, self._own) and each.status is not MemberStatus.LEFT)
 
 
-class _Contact(Protocol):
-    @property
-    def leader_address(self) -> str: ...
-
-
-class LeaderSource(Protocol):
-    """The part of the hub that knows the leader."""
-
-    @property
-    def contact(self) -> _Contact: ...
-
-
-class RaftByConsensus(CatalogServers):
+class RaftByConsensus:
     """The servers for a gateway that can reach consensus. Consensus knows a new leader earlier than the views do."""
 
-    def __init__(self, catalogs: AnyCatalog, consensus: ConsensusClient, leader: LeaderSource) -> None:
-        super().__init__(catalogs)
+    def __init__(self, consensus: ConsensusClient, views: Hub) -> None:
         self._consensus = consensus
-        self._leader = leader
+        self._views = views
 
     async def leader_address(self) -> str:
         try:
             return (await self._consensus.get_status(timeout_s=1.0)).leadership.leader_address
         except RostraError:
-            return self._leader.contact.leader_address
+            return self._views.contact.leader_address
 
     async def peers(self) -> Sequence[str]:
         configuration = await self._consensus.get_configuration(timeout_s=1.0)

@@ -16,11 +16,12 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.agent.upstream.current_catalog import CurrentCatalog
+from rostra.common.role_clients.calls import Repeat
 from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, error_from_rpc, grpc_status
-from rostra.errors import Busy, RostraError
+from rostra.common.views.servers import MAY_BE_DONE, NOT_DONE, Servers
+from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300
@@ -31,8 +32,8 @@ _LOST: Final = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.CANCELLED)
 class ServerChannel:
     """The part of ``aio.Channel`` that ``forward`` uses. Messages are bytes, and every error is an ``AioRpcError``."""
 
-    def __init__(self, current: CurrentCatalog) -> None:
-        self._current = current
+    def __init__(self, servers: Servers) -> None:
+        self._servers = servers
         self._calls = _Places(MAX_CALLS, "calls")
         self._streams = _Places(MAX_STREAMS, "streams")
 
@@ -40,15 +41,15 @@ class ServerChannel:
         return partial(self._ask, path)
 
     def unary_stream(self, path: str) -> Any:
-        return lambda request: _Stream(self._current, self._streams, lambda channel: channel.unary_stream(path)(request))
+        return lambda request: _Stream(self._servers, self._streams, lambda channel: channel.unary_stream(path)(request))
 
     def stream_stream(self, path: str) -> Any:
-        return lambda: _Stream(self._current, self._streams, lambda channel: channel.stream_stream(path)())
+        return lambda: _Stream(self._servers, self._streams, lambda channel: channel.stream_stream(path)())
 
     async def _ask(self, path: str, request: bytes, *, timeout: float, **options: Any) -> Any:
         """Only a read is sent again after it may have reached a server. A server's own errors are passed on as they are."""
 
-        async def attempt(channel: aio.Channel) -> Any:
+        async def attempt(channel: aio.Channel, _hold_s: float) -> Any:
             call: Any = channel.unary_unary(path)
             try:
                 return await call(request, timeout=timeout, **options)
@@ -57,8 +58,12 @@ class ServerChannel:
                     raise error_from_rpc(error) from None
                 raise
 
+        is_read = OPERATIONS.get(path) is Operation.READ
         with _as_status(), self._calls.taken():
-            return await self._current.ask(attempt, repeats=OPERATIONS.get(path) is Operation.READ)
+            try:
+                return await self._servers.ask(attempt, Repeat.FREELY if is_read else Repeat.NEVER)
+            except Unavailable as error:  # programs repeat a call after this status
+                raise error if is_read or isinstance(error, NOT_DONE) else UnknownOutcome(MAY_BE_DONE) from None
 
 
 class _Places:
@@ -81,8 +86,8 @@ class _Places:
 class _Stream:
     """A call that begins when its answers are read. Requests wait until then."""
 
-    def __init__(self, current: CurrentCatalog, places: _Places, begin: Any) -> None:
-        self._current = current
+    def __init__(self, servers: Servers, places: _Places, begin: Any) -> None:
+        self._servers = servers
         self._places = places
         self._begin = begin
         self._call: Any = None
@@ -102,10 +107,10 @@ class _Stream:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         with _as_status(), self._places.taken():
-            self._call = self._begin(await self._current.channel())
-            server = self._current.address
+            self._call = self._begin(await self._servers.channel())
+            server = self._servers.address
             self._has_begun.set()
-            while (answer := await self._current.unless_silent(self._call.read(), server)) is not aio.EOF:
+            while (answer := await self._servers.unless_silent(self._call.read(), server)) is not aio.EOF:
                 yield answer
 
 

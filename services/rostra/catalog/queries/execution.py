@@ -23,8 +23,9 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.proto import instance_to_proto
 from rostra.common.model.proto_queries import query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover
-from rostra.common.role_clients.calls import TIMEOUT_S, request_header
+from rostra.common.role_clients.calls import request_header
 from rostra.common.rpc.caller import TOKEN, acting_for
+from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import RostraError, Unsupported
 from rostra.v1 import queries_pb2
@@ -108,7 +109,7 @@ class QueryExecution:
         """Asks the other datacenters in turn until one has instances. One that does not answer counts as one without any. Stops when the
         time of the request is not enough for another one."""
         clock = asyncio.get_running_loop().time
-        end = clock() + (request.header.timeout_ms / 1000 or TIMEOUT_S) - DATACENTER_S
+        end = clock() + (request.header.timeout_ms / 1000 or call_limit_s(HOLD_S)) - DATACENTER_S
         forwarded = query_to_proto(replace(query, token="", service=replace(query.service, failover=QueryFailover())))
         for datacenter in await self._others(query.service.failover):
             if answer.instances or clock() > end:

@@ -1,4 +1,5 @@
-"""One client class for each service. It takes a channel, returns domain values and raises ``rostra.errors``.
+"""One client class for each service. It takes a channel, returns domain values and raises ``rostra.errors``. The clients of a
+catalog also take ``rostra.common.views.servers.Servers``, which chooses the server.
 
 ``access``            AclService: the records of access control
 ``agent``             AgentService: the services and checks of one node, and its agent
@@ -11,5 +12,8 @@
 ``gossip``            GossipService: members, events, keys, coordinates
 ``events``            EventService: the user events that reached a node
 ``dns``               DnsService: queries in DNS wire format, explanations of answers
+``keys``              KeyValueService: keys and transactions
+``sessions``          SessionService: begins, renews and ends sessions
+``calls``             the common part of single calls: header, request ID, time limit, errors
 ``streams``           the common part of clients of bidirectional streams
 """

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Mapping, Sequence
 from heapq import merge
 from operator import attrgetter
-from typing import Any, Final
+from typing import Final
 
-from grpc import aio
 from msgspec.structs import replace
 
 from rostra.common.access.proto import question_to_proto, verdict_from_proto
@@ -22,36 +20,30 @@ from rostra.common.model.proto_access import (
     token_from_proto,
 )
 from rostra.common.role_clients.access_replication import AccessReplicationClient
-from rostra.common.role_clients.calls import answer_of, request_header
-from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, longest_s, options_to_proto, result_from
+from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
 from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Unsupported
-from rostra.v1 import acl_pb2, common_pb2
+from rostra.v1 import acl_pb2
 from rostra.v1.acl_pb2_grpc import AclServiceStub
 
-TIMEOUT_S: Final = 10.0
-"""Longer than the hold time, so that the server's own error arrives."""
 _CREATION: Final = attrgetter("create_index")
 
 
-class AccessClient:
-    """Calls one catalog, for its own datacenter or the named one. The calls act for the token of the
-    present task (``rostra.common.rpc.caller``)."""
+class AccessClient(ServerClient):
+    """The records of access control. A change in the own datacenter has taken effect in this process when its method returns."""
 
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        self._stub: Any = AclServiceStub(channel)
-        self._replication = AccessReplicationClient(channel)
-        self._datacenter = datacenter
+    stub = AclServiceStub
 
     async def bootstrap(self, secret: str = "") -> Token:
         """Makes the first management token, with this secret or a random one. Raises ``PermissionDenied`` if there was one already, and
         ``Unsupported`` if a server on the way cannot take a secret."""
         if not secret:
-            answer = await answer_of(self._stub.BootstrapAcl(acl_pb2.BootstrapAclRequest(header=self._write()), timeout=TIMEOUT_S))
+            answer = await self._call("BootstrapAcl", acl_pb2.BootstrapAclRequest(), Repeat.NEVER)
             return token_from_proto(answer.token)
-        request = acl_pb2.BootstrapAclWithSecretRequest(header=self._write(), secret_id=secret)
+        request = acl_pb2.BootstrapAclWithSecretRequest(secret_id=secret)
         try:
-            return token_from_proto((await answer_of(self._stub.BootstrapAclWithSecret(request, timeout=TIMEOUT_S))).token)
+            return token_from_proto((await self._call("BootstrapAclWithSecret", request, Repeat.NEVER)).token)
         except Unsupported as error:
             raise Unsupported(
                 f"BootstrapSecret needs servers of version 0.3 or later with access control; nothing was changed: {error}"
@@ -59,61 +51,60 @@ class AccessClient:
 
     async def resolve(self, secret: str) -> tuple[Token, Sequence[Policy], Sequence[Role]]:
         """The token with that secret, without it, the policies of the token and its roles, and the roles. Raises ``PermissionDenied``."""
-        request = acl_pb2.ResolveAclTokenRequest(header=self._header(), secret_id=secret)
-        answer = await answer_of(self._stub.ResolveAclToken(request, timeout=TIMEOUT_S))
+        request = acl_pb2.ResolveAclTokenRequest(secret_id=secret)
+        answer = await self._call("ResolveAclToken", request)
         return token_from_proto(answer.token), [*map(policy_from_proto, answer.policies)], [*map(role_from_proto, answer.roles)]
 
     async def set(self, record: AccessRecord, *, create: bool, ttl_ns: int = 0) -> tuple[AccessRecord, Sequence[str]]:
         """Creates or replaces a record. ``ttl_ns`` is the time until a new token expires. Returns the stored record, and warnings about
         the rules of a policy."""
-        request = acl_pb2.SetAclRecordRequest(
-            header=self._write(), record=access_record_to_proto(record), create=create, expiration_ttl_ns=ttl_ns
-        )
-        answer = await answer_of(self._stub.SetAclRecord(request, timeout=TIMEOUT_S))
-        return access_record_from_proto(answer.record), answer.warnings
+        request = acl_pb2.SetAclRecordRequest(record=access_record_to_proto(record), create=create, expiration_ttl_ns=ttl_ns)
+        answer = await self._call("SetAclRecord", request, Repeat.NEVER)
+        stored = access_record_from_proto(answer.record)
+        await self._catch_up(stored.modify_index)
+        return stored, answer.warnings
 
     async def clone(self, accessor_id: str, description: str = "") -> Token:
         """Makes a token with the links of another one. Returns it."""
-        request = acl_pb2.CloneAclTokenRequest(header=self._write(), accessor_id=accessor_id, description=description)
-        return token_from_proto((await answer_of(self._stub.CloneAclToken(request, timeout=TIMEOUT_S))).token)
+        request = acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id, description=description)
+        return token_from_proto((await self._call("CloneAclToken", request, Repeat.NEVER)).token)
 
     async def delete(self, kind: AccessKind, record_id: str) -> int:
         """Removes a record. An unknown one is no error. Returns the log index."""
-        request = acl_pb2.DeleteAclRecordRequest(header=self._write(), kind=acl_pb2.AclKind.ValueType(kind.value), id=record_id)
-        return int((await answer_of(self._stub.DeleteAclRecord(request, timeout=TIMEOUT_S))).index)
+        request = acl_pb2.DeleteAclRecordRequest(kind=acl_pb2.AclKind.ValueType(kind.value), id=record_id)
+        return await self._catch_up((await self._call("DeleteAclRecord", request, Repeat.WITH_ID)).index)
 
     async def login(self, auth_method: str, bearer_token: str, meta: Mapping[str, str] | None = None) -> Token:
         """Makes a token for the credentials of another system. Raises ``PermissionDenied`` if they are not valid."""
-        request = acl_pb2.LoginAclRequest(header=self._write(), auth_method=auth_method, bearer_token=bearer_token, meta=meta or {})
-        return token_from_proto((await answer_of(self._stub.LoginAcl(request, timeout=TIMEOUT_S))).token)
+        request = acl_pb2.LoginAclRequest(auth_method=auth_method, bearer_token=bearer_token, meta=meta or {})
+        return token_from_proto((await self._call("LoginAcl", request, Repeat.NEVER)).token)
 
     async def logout(self) -> int:
         """Removes the token that the present task acts for. Returns the log index. Raises ``PermissionDenied`` if no login made
         it."""
-        answer = await answer_of(self._stub.LogoutAcl(acl_pb2.LogoutAclRequest(header=self._write()), timeout=TIMEOUT_S))
-        return int(answer.index)
+        answer = await self._call("LogoutAcl", acl_pb2.LogoutAclRequest(), Repeat.NEVER)
+        return await self._catch_up(answer.index)
 
     async def replication(self) -> Replication:
-        """How the copies of the catalog's datacenter are."""
-        return await self._replication.status()
+        """The state of the replication from the primary datacenter to that of the server."""
+        return await AccessReplicationClient(self._servers).status()
 
     async def explain(self, questions: Sequence[Question], token: str = "") -> tuple[str, Sequence[Verdict]]:
         """What a token may do: its accessor ID, and a verdict for each question. ``token`` is a secret or accessor ID; empty: the token
         that the present task acts for."""
-        request = acl_pb2.ExplainAclRequest(header=self._header(), token=token, questions=map(question_to_proto, questions))
-        answer = await answer_of(self._stub.ExplainAcl(request, timeout=TIMEOUT_S))
+        request = acl_pb2.ExplainAclRequest(token=token, questions=map(question_to_proto, questions))
+        answer = await self._call("ExplainAcl", request)
         return answer.accessor_id, [verdict_from_proto(decision) for decision in answer.decisions]
 
     async def get(self, kind: AccessKind, record_id: str = "", options: ReadOptions = DEFAULT, *, name: str = "") -> Result[AccessRecord]:
         """The record with that ID or name. Raises ``NotFound``."""
         request = acl_pb2.GetAclRecordRequest(
-            header=self._header(),
             options=options_to_proto(options),
             kind=acl_pb2.AclKind.ValueType(kind.value),
             id=record_id,
             name=name,
         )
-        answer = await answer_of(self._stub.GetAclRecord(request, timeout=longest_s(options, TIMEOUT_S)))
+        answer = await self._call("GetAclRecord", request, wait_s=blocking_s(options))
         return result_from(access_record_from_proto(answer.record), answer.meta)
 
     async def list(
@@ -130,7 +121,6 @@ class AccessClient:
         meta, after, pages = None, "", []
         while meta is None or after:
             request = acl_pb2.ListAclRecordsRequest(
-                header=self._header(),
                 options=options_to_proto(options),
                 kind=acl_pb2.AclKind.ValueType(kind.value),
                 policy=policy,
@@ -140,16 +130,12 @@ class AccessClient:
                 paged=True,
                 after=after,
             )
-            answer = await answer_of(self._stub.ListAclRecords(request, timeout=longest_s(options, TIMEOUT_S)))
+            answer = await self._call("ListAclRecords", request, wait_s=blocking_s(options))
             pages.append(sorted([access_record_from_proto(record) async for record in in_slices(answer.records)], key=_CREATION))
             meta, after, options = meta or answer.meta, answer.next, replace(options, wait_index=0)
         return result_from([record async for record in in_slices(merge(*pages, key=_CREATION))], meta)
 
-    def _header(self) -> common_pb2.RequestHeader:
-        return request_header(self._datacenter, TIMEOUT_S)
-
-    def _write(self) -> common_pb2.RequestHeader:
-        """The header of a write, with an ID so that a repeated one is applied once."""
-        header = self._header()
-        header.request_id = uuid.uuid4().bytes
-        return header
+    async def _catch_up(self, index: int) -> int:
+        if not self._datacenter:
+            await self._servers.catch_up(index)
+        return index

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
 
-from grpc import aio
 from msgspec import Struct
 
 from rostra.common.model.access import AccessKind, Copied, Policy, Replication, Role, Token
 from rostra.common.model.proto_access import access_kind_from_proto, access_record_from_proto
-from rostra.common.role_clients.calls import answer_of, request_header
+from rostra.common.role_clients.calls import ServerClient
 from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import acl_replication_pb2
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
-
-TIMEOUT_S: Final = 10.0
 
 
 class AccessChanges(Struct, frozen=True):
@@ -27,16 +23,14 @@ class AccessChanges(Struct, frozen=True):
     index: int
 
 
-class AccessReplicationClient:
-    """Calls one catalog."""
+class AccessReplicationClient(ServerClient):
+    """Asks how far the records of the primary datacenter are copied."""
 
-    def __init__(self, channel: aio.Channel) -> None:
-        self._stub: Any = AclReplicationServiceStub(channel)
+    stub = AclReplicationServiceStub
 
-    async def status(self) -> Replication:
-        """How the copies of the catalog's datacenter are."""
-        request = acl_replication_pb2.GetAclReplicationRequest(header=request_header("", TIMEOUT_S))
-        answer = await answer_of(self._stub.GetAclReplication(request, timeout=TIMEOUT_S))
+    async def status(self, timeout_s: float = 0.0) -> Replication:
+        """Raises ``Unsupported`` if the catalog has no access control."""
+        answer = await self._call("GetAclReplication", acl_replication_pb2.GetAclReplicationRequest(), timeout_s=timeout_s)
         return Replication(
             primary=answer.primary,
             is_running=answer.running,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from grpc import aio
 from msgspec import Struct, field
@@ -11,14 +11,12 @@ from msgspec import Struct, field
 from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.identity import Identity
 from rostra.common.model.proto import check_from_proto, definition_to_proto, service_from_proto, service_to_proto, status_to_proto
+from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.v1 import agent_pb2
 from rostra.v1.agent_pb2_grpc import AgentServiceStub
-
-Request = TypeVar("Request")
-Response = TypeVar("Response")
 
 LEAVE_TIMEOUT_S: Final = 60.0
 """Leaving takes longer than other calls, since the agent first waits for the configured drain time."""
@@ -52,7 +50,7 @@ class AgentClient:
 
     async def get_self(self, timeout_s: float = HOLD_S) -> AgentDescription:
         """The identity, version, configuration and statistics of the agent."""
-        answer = await _call(self._stub.GetSelf, agent_pb2.GetSelfRequest(), timeout_s)
+        answer = await answer_of(self._stub.GetSelf(agent_pb2.GetSelfRequest(), timeout=timeout_s))
         node = answer.node
         return AgentDescription(
             identity=Identity(node.name, node.id, node.datacenter, server=answer.server),
@@ -63,14 +61,14 @@ class AgentClient:
 
     async def get_host(self) -> str:
         """Facts about the machine as a JSON object, in the shape of ``/v1/agent/host``."""
-        return str((await _call(self._stub.GetHost, agent_pb2.GetHostRequest(), HOLD_S)).facts_json)
+        return str((await answer_of(self._stub.GetHost(agent_pb2.GetHostRequest(), timeout=HOLD_S))).facts_json)
 
     async def list_services(self, *, service_id: str = "", name: str = "", timeout_s: float = HOLD_S) -> Sequence[Service]:
         """The services of this node, in order of ID. ``service_id`` and ``name`` select services."""
 
         def ask(after: str) -> Awaitable[agent_pb2.ListLocalServicesResponse]:
             request = agent_pb2.ListLocalServicesRequest(paged=True, after=after, service_id=service_id, service_name=name)
-            return _call(self._stub.ListLocalServices, request, timeout_s)
+            return answer_of(self._stub.ListLocalServices(request, timeout=timeout_s))
 
         pages = all_pages(ask, lambda answer: str(answer.services[-1].id))
         return [service_from_proto(service) async for answer in pages for service in answer.services]
@@ -79,7 +77,7 @@ class AgentClient:
         """Waits until the service with the ID of ``known`` differs from ``known``, for at most ``wait_s``. Returns its current state.
         Raises ``NotFound`` if there is no such service."""
         request = agent_pb2.WaitForLocalServiceRequest(known=service_to_proto(known), timeout_ms=round(wait_s * 1000))
-        answer = await _call(self._stub.WaitForLocalService, request, wait_s + HOLD_S)
+        answer = await answer_of(self._stub.WaitForLocalService(request, timeout=wait_s + HOLD_S))
         return service_from_proto(answer.service)
 
     async def list_checks(self, *, concerning: Sequence[str] = (), timeout_s: float = HOLD_S) -> Sequence[Check]:
@@ -87,7 +85,7 @@ class AgentClient:
 
         def ask(after: str) -> Awaitable[agent_pb2.ListLocalChecksResponse]:
             request = agent_pb2.ListLocalChecksRequest(paged=True, after=after, concerning=concerning)
-            return _call(self._stub.ListLocalChecks, request, timeout_s)
+            return answer_of(self._stub.ListLocalChecks(request, timeout=timeout_s))
 
         pages = all_pages(ask, lambda answer: str(answer.checks[-1].check_id))
         return [check_from_proto(check) async for answer in pages for check in answer.checks]
@@ -102,41 +100,42 @@ class AgentClient:
             replace_existing_checks=replace_existing_checks,
             token=token,
         )
-        await _call(self._stub.RegisterService, request, HOLD_S)
+        await answer_of(self._stub.RegisterService(request, timeout=HOLD_S))
 
     async def deregister_service(self, service_id: str) -> None:
         """Removes a service. Raises ``NotFound`` if the node has no such service."""
-        await _call(self._stub.DeregisterService, agent_pb2.DeregisterServiceRequest(service_id=service_id), HOLD_S)
+        await answer_of(self._stub.DeregisterService(agent_pb2.DeregisterServiceRequest(service_id=service_id), timeout=HOLD_S))
 
     async def register_check(self, check: LocalCheck, *, token: str = "") -> None:
         """Adds or replaces a check."""
-        await _call(self._stub.RegisterCheck, agent_pb2.RegisterCheckRequest(check=_local_check_to_proto(check), token=token), HOLD_S)
+        request = agent_pb2.RegisterCheckRequest(check=_local_check_to_proto(check), token=token)
+        await answer_of(self._stub.RegisterCheck(request, timeout=HOLD_S))
 
     async def deregister_check(self, check_id: str) -> None:
         """Removes a check. Raises ``NotFound`` if the node has no such check."""
-        await _call(self._stub.DeregisterCheck, agent_pb2.DeregisterCheckRequest(check_id=check_id), HOLD_S)
+        await answer_of(self._stub.DeregisterCheck(agent_pb2.DeregisterCheckRequest(check_id=check_id), timeout=HOLD_S))
 
     async def update_ttl(self, check_id: str, status: HealthStatus, output: str) -> None:
         """Updates a TTL check. Raises ``NotFound`` if the node has no such TTL check."""
         request = agent_pb2.UpdateTtlRequest(check_id=check_id, status=status_to_proto(status), output=output)
-        await _call(self._stub.UpdateTtl, request, HOLD_S)
+        await answer_of(self._stub.UpdateTtl(request, timeout=HOLD_S))
 
     async def set_maintenance(self, enable: bool, reason: str = "", service_id: str = "") -> None:
         """Sets the maintenance mode of the node, or of one service. Raises ``NotFound`` if the node has no such service."""
         request = agent_pb2.SetMaintenanceRequest(service_id=service_id, enable=enable, reason=reason)
-        await _call(self._stub.SetMaintenance, request, HOLD_S)
+        await answer_of(self._stub.SetMaintenance(request, timeout=HOLD_S))
 
     async def set_token(self, slot: str, secret: str) -> None:
         """Replaces one of the agent's own tokens; an empty secret removes it. Raises ``NotFound`` for an unknown slot."""
-        await _call(self._stub.SetToken, agent_pb2.SetTokenRequest(type=slot, secret=secret), HOLD_S)
+        await answer_of(self._stub.SetToken(agent_pb2.SetTokenRequest(type=slot, secret=secret), timeout=HOLD_S))
 
     async def leave(self) -> None:
         """Makes the agent leave the cluster. Returns when the cluster has been informed; the agent then stops."""
-        await _call(self._stub.Leave, agent_pb2.AgentServiceLeaveRequest(), LEAVE_TIMEOUT_S)
+        await answer_of(self._stub.Leave(agent_pb2.AgentServiceLeaveRequest(), timeout=LEAVE_TIMEOUT_S))
 
     async def reload(self) -> tuple[Sequence[str], Sequence[str]]:
         """Reloads the configuration. Returns the keys whose new values are in force, and the keys that need a restart."""
-        answer = await _call(self._stub.Reload, agent_pb2.ReloadRequest(), HOLD_S)
+        answer = await answer_of(self._stub.Reload(agent_pb2.ReloadRequest(), timeout=HOLD_S))
         return tuple(answer.applied), tuple(answer.needs_restart)
 
     async def stream_logs(self, level: str = "info", *, json: bool = False) -> AsyncIterator[str]:
@@ -151,13 +150,6 @@ class AgentClient:
             raise error_from_rpc(error) from None
         finally:
             call.cancel()
-
-
-async def _call(method: aio.UnaryUnaryMultiCallable[Request, Response], request: Request, timeout_s: float) -> Response:
-    try:
-        return readable(await method(request, timeout=timeout_s))
-    except aio.AioRpcError as error:
-        raise error_from_rpc(error) from None
 
 
 def _local_check_to_proto(check: LocalCheck) -> agent_pb2.LocalCheck:

@@ -1,19 +1,129 @@
-"""What the clients of unary calls share: the header, the errors, and freshness of answers."""
+"""What the clients of the services share: the conversion of errors, and for the services of a catalog the header and the time limits."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Final
+import enum
+import secrets
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing
+from typing import Any, ClassVar, Final, Self, TypeVar
 
 from grpc import aio
 
 from rostra.common.role_clients.streams import milliseconds
+from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.errors import Unavailable
 from rostra.v1 import common_pb2
 
-TIMEOUT_S: Final = 10.0
-"""Longer than the hold time, so that the server's own error arrives."""
+REQUEST_ID_BYTES: Final = 16
+
+T = TypeVar("T")
+
+Attempt = Callable[[aio.Channel, float], Awaitable[T]]
+"""Sends a request once. It takes the channel to a server, and what is left of the hold time."""
+
+
+class Repeat(enum.Enum):
+    """Whether a request is sent again after a failure. One that is known to have changed nothing always is."""
+
+    FREELY = enum.auto()
+    """A read, or a write that has the same effect if it is done twice."""
+    WITH_ID = enum.auto()
+    """A write that the servers apply once, by its request ID. A client that repeats it would have it done twice. So the error says that the
+    outcome is unknown, if one of the attempts may have been applied."""
+    NEVER = enum.auto()
+    """An attempt that may have been applied is the last one."""
+    AT_EACH_SERVER = enum.auto()
+    """The request needs no leader, so it is not held: each server is asked once, until one answers."""
+
+
+class ServerChoice:
+    """Decides where the requests of a client go. ``rostra.common.views.servers.Servers`` chooses among all servers."""
+
+    hold_s: float = HOLD_S
+
+    def channel_now(self) -> aio.Channel | None:
+        """The channel that the next request would take; None if it would have to wait for one."""
+        raise NotImplementedError
+
+    async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+        """Returns the result of the first attempt that succeeds."""
+        raise NotImplementedError
+
+    async def catch_up(self, index: int) -> None:
+        """Waits a moment until this process knows the write with that log index."""
+
+
+class _OneServer(ServerChoice):
+    def __init__(self, channel: aio.Channel) -> None:
+        self._channel = channel
+
+    def channel_now(self) -> aio.Channel:
+        return self._channel
+
+    async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
+        return await attempt(self._channel, self.hold_s)
+
+
+class ServerClient:
+    """Base of the clients of a catalog's services. With a channel in place of ``servers``, each call is sent once, to that server.
+    ``datacenter`` is the target of the requests; empty means the server's datacenter. The calls act for the token of the present task
+    (``rostra.common.rpc.caller``), and raise ``rostra.errors``."""
+
+    stub: ClassVar[Any]
+    """The generated stub class of the service."""
+
+    def __init__(self, servers: ServerChoice | aio.Channel, datacenter: str = "") -> None:
+        self._servers = servers if isinstance(servers, ServerChoice) else _OneServer(servers)
+        self._datacenter = datacenter
+        self._last: tuple[aio.Channel, Any] | None = None
+
+    def of(self, datacenter: str) -> Self:
+        """The client for another datacenter; for an empty name, this one. Its calls raise ``NoPath`` if that cannot be reached."""
+        return type(self)(self._servers, datacenter) if datacenter else self
+
+    async def _call(
+        self,
+        method: str,
+        request: Any,
+        repeat: Repeat = Repeat.FREELY,
+        *,
+        request_id: bytes = b"",
+        timeout_s: float = 0.0,
+        wait_s: float = 0.0,
+    ) -> Any:
+        """Sets the header of the request, and returns the answer. ``timeout_s`` limits each attempt, instead of the hold time. ``wait_s``
+        is the time for which the server may block in addition."""
+        if repeat in (Repeat.WITH_ID, Repeat.NEVER):
+            request_id = request_id or secrets.token_bytes(REQUEST_ID_BYTES)
+
+        async def attempt(channel: aio.Channel, hold_s: float) -> Any:
+            if hasattr(request, "header"):
+                request.header.CopyFrom(request_header(self._datacenter, timeout_s or hold_s, request_id))
+            return await answer_of(self._method(channel, method)(request, timeout=(timeout_s or call_limit_s(hold_s)) + wait_s))
+
+        return await self._servers.ask(attempt, repeat)
+
+    async def _stream(self, method: str, request: Any) -> tuple[Any, AsyncGenerator[Any, None]]:
+        """``_call`` for a read that is answered with a stream. It is repeated if the server fails before the first message. Returns that
+        message, and the others: read them to the end, or close them."""
+
+        async def attempt(channel: aio.Channel, hold_s: float) -> tuple[Any, AsyncGenerator[Any, None]]:
+            request.header.CopyFrom(request_header(self._datacenter, hold_s))
+            messages = messages_of(self._method(channel, method), request)
+            if (first := await anext(messages, None)) is None:
+                raise Unavailable("the server ended the call without an answer")
+            return first, messages
+
+        return await self._servers.ask(attempt, Repeat.FREELY)
+
+    def _method(self, channel: aio.Channel, name: str) -> Any:
+        """The last stub is kept, because making one takes longer than a call."""
+        if self._last is None or self._last[0] is not channel:
+            self._last = (channel, self.stub(channel))
+        return getattr(self._last[1], name)
 
 
 def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -> common_pb2.RequestHeader:
@@ -21,7 +131,7 @@ def request_header(datacenter: str, timeout_s: float, request_id: bytes = b"") -
     return common_pb2.RequestHeader(datacenter=datacenter, request_id=request_id, timeout_ms=milliseconds(timeout_s))
 
 
-async def answer_of(call: Any) -> Any:
+async def answer_of(call: Awaitable[T]) -> T:
     """Waits for the answer of a unary call. Raises the server's error."""
     try:
         return readable(await call)
@@ -34,3 +144,28 @@ async def answer_of(call: Any) -> Any:
         if task is None or task.cancelling():
             raise
         raise Unavailable("the channel to the server was closed during the call: connection reset") from None
+
+
+async def messages_of(method: Any, request: Any) -> AsyncGenerator[Any, None]:
+    """Yields the answers of a method that streams. Raises the server's error. Closing the generator ends the call."""
+    call = None
+    try:
+        call = method(request)
+        async for message in call:
+            yield readable(message)
+    except aio.AioRpcError as error:
+        raise error_from_rpc(error) from None
+    except aio.UsageError as error:
+        raise Unavailable(str(error)) from None
+    finally:
+        if call is not None:
+            call.cancel()
+
+
+async def converted(convert: Callable[[Any], T], others: AsyncGenerator[Any, None], *first: Any) -> AsyncGenerator[T, None]:
+    """Yields the converted messages of a stream, beginning with those that were read already."""
+    async with aclosing(others):
+        for message in first:
+            yield convert(message)
+        async for message in others:
+            yield convert(message)

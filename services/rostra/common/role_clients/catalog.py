@@ -6,7 +6,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, Generic, TypeVar
 
-from grpc import aio
 from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
@@ -43,7 +42,7 @@ from rostra.common.model.proto import (
     summary_from_proto,
 )
 from rostra.common.model.servers import Datacenter
-from rostra.common.role_clients.calls import TIMEOUT_S, answer_of, request_header
+from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.consensus import configuration_from_proto
 from rostra.v1 import catalog_pb2, common_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
@@ -51,6 +50,8 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 T = TypeVar("T")
 
 NOTHING: Final[Mapping[str, str]] = MappingProxyType({})
+QUICK_S: Final = 1.0
+"""The time limit of a question that is asked again soon anyway."""
 
 
 class ReadOptions(Struct, frozen=True):
@@ -84,96 +85,86 @@ class NodeContent(Struct, frozen=True):
 DEFAULT: Final = ReadOptions()
 
 
-class CatalogClient:
-    """``datacenter`` is the target of the requests; empty means the server's datacenter. Methods raise ``rostra.errors``."""
+class CatalogClient(ServerClient):
+    """Nodes, services and checks, and what operators ask about the servers."""
 
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        self._stub = CatalogServiceStub(channel)
-        self._datacenter = datacenter
+    stub = CatalogServiceStub
 
-    async def register(self, registration: Registration, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def register(self, registration: Registration, *, request_id: bytes = b"") -> int:
         """Adds or updates a node, a service or checks. Returns the log index of the write."""
-        request = catalog_pb2.RegisterRequest(header=self._header(request_id, timeout_s), registration=registration_to_proto(registration))
-        return int((await answer_of(self._stub.Register(request, timeout=timeout_s))).index)
+        request = catalog_pb2.RegisterRequest(registration=registration_to_proto(registration))
+        return int((await self._call("Register", request, Repeat.WITH_ID, request_id=request_id)).index)
 
-    async def deregister(self, removal: Deregistration, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def deregister(self, removal: Deregistration, *, request_id: bytes = b"") -> int:
         """Removes a node, a service or a check. Returns the log index of the write."""
-        request = catalog_pb2.DeregisterRequest(header=self._header(request_id, timeout_s), deregistration=deregistration_to_proto(removal))
-        return int((await answer_of(self._stub.Deregister(request, timeout=timeout_s))).index)
+        request = catalog_pb2.DeregisterRequest(deregistration=deregistration_to_proto(removal))
+        return int((await self._call("Deregister", request, Repeat.WITH_ID, request_id=request_id)).index)
 
-    async def list_datacenters(self, timeout_s: float = TIMEOUT_S) -> Sequence[Datacenter]:
+    async def list_datacenters(self) -> Sequence[Datacenter]:
         """The known datacenters, nearest first."""
-        answer = await answer_of(self._stub.ListDatacenters(catalog_pb2.ListDatacentersRequest(), timeout=timeout_s))
+        answer = await self._call("ListDatacenters", catalog_pb2.ListDatacentersRequest(), Repeat.AT_EACH_SERVER, timeout_s=QUICK_S)
         return [Datacenter(each.name, tuple(each.servers)) for each in answer.known]
 
-    async def update_coordinate(self, update: CoordinateUpdate, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def update_coordinate(self, update: CoordinateUpdate) -> int:
         """Stores the coordinate of a node. Returns the log index of the write."""
-        header = self._header(request_id, timeout_s)
-        request = catalog_pb2.UpdateCoordinateRequest(header=header, update=coordinate_update_to_proto(update))
-        return int((await answer_of(self._stub.UpdateCoordinate(request, timeout=timeout_s))).index)
+        request = catalog_pb2.UpdateCoordinateRequest(update=coordinate_update_to_proto(update))
+        return int((await self._call("UpdateCoordinate", request, Repeat.WITH_ID)).index)
 
-    async def list_node_coordinates(self, timeout_s: float = TIMEOUT_S, *, told_only: bool = False) -> Mapping[str, Coordinate]:
+    async def list_node_coordinates(self, timeout_s: float = 0.0, *, told_only: bool = False) -> Mapping[str, Coordinate]:
         """The coordinates of the nodes of the datacenter, by node name. ``told_only``: only those set with ``update_coordinate``."""
-        request = catalog_pb2.ListNodeCoordinatesRequest(header=self._header(b"", timeout_s), told_only=told_only)
-        return coordinates_from_proto((await answer_of(self._stub.ListNodeCoordinates(request, timeout=timeout_s))).coordinates)
+        request = catalog_pb2.ListNodeCoordinatesRequest(told_only=told_only)
+        answer = await self._call("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s)
+        return coordinates_from_proto(answer.coordinates)
 
-    async def get_autopilot(self, timeout_s: float = TIMEOUT_S) -> AutopilotState:
+    async def get_autopilot(self, timeout_s: float = 0.0) -> AutopilotState:
         """The autopilot configuration and the health of the servers, from the leader."""
-        request = catalog_pb2.GetAutopilotRequest(header=self._header(b"", timeout_s))
-        return autopilot_state_from_proto(await answer_of(self._stub.GetAutopilot(request, timeout=timeout_s)))
+        request = catalog_pb2.GetAutopilotRequest()
+        return autopilot_state_from_proto(await self._call("GetAutopilot", request, timeout_s=timeout_s))
 
-    async def set_autopilot(self, change: AutopilotChange, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def set_autopilot(self, change: AutopilotChange) -> int:
         """Changes the autopilot configuration. Returns the log index of the write. Raises ``Conflict`` if it was changed meanwhile."""
-        header = self._header(request_id, timeout_s)
-        request = catalog_pb2.SetAutopilotRequest(header=header, change=autopilot_change_to_proto(change))
-        return int((await answer_of(self._stub.SetAutopilot(request, timeout=timeout_s))).index)
+        request = catalog_pb2.SetAutopilotRequest(change=autopilot_change_to_proto(change))
+        return int((await self._call("SetAutopilot", request, Repeat.WITH_ID)).index)
 
-    async def get_servers(self, *, from_leader: bool = True, timeout_s: float = TIMEOUT_S) -> Configuration:
+    async def get_servers(self, *, from_leader: bool = True) -> Configuration:
         """The Raft configuration, from the leader or from the server that answers."""
-        request = catalog_pb2.GetServersRequest(header=self._header(b"", timeout_s), from_leader=from_leader)
-        return configuration_from_proto((await answer_of(self._stub.GetServers(request, timeout=timeout_s))).servers)
+        request = catalog_pb2.GetServersRequest(from_leader=from_leader)
+        repeat = Repeat.FREELY if from_leader else Repeat.AT_EACH_SERVER
+        return configuration_from_proto((await self._call("GetServers", request, repeat)).servers)
 
-    async def remove_server(self, member: RaftMember, timeout_s: float = TIMEOUT_S) -> int:
+    async def remove_server(self, member: RaftMember) -> int:
         """Removes a server from the Raft configuration. Returns the index of the new configuration. Raises ``NotFound``."""
         peer = raft_pb2.PeerId(node_id=member.node_id, store_id=member.store_id)
-        request = catalog_pb2.RemoveServerRequest(header=self._header(b"", timeout_s), id=peer)
-        return int((await answer_of(self._stub.RemoveServer(request, timeout=timeout_s))).index)
+        request = catalog_pb2.RemoveServerRequest(id=peer)
+        return int((await self._call("RemoveServer", request, Repeat.NEVER)).index)
 
-    async def hand_over_leadership(self, node_id: str = "", timeout_s: float = TIMEOUT_S) -> str:
+    async def hand_over_leadership(self, node_id: str = "") -> str:
         """Transfers leadership to that node, or to the voter with the most entries. Returns the name of the new leader's node."""
-        request = catalog_pb2.HandOverLeadershipRequest(header=self._header(b"", timeout_s), node_id=node_id)
-        return str((await answer_of(self._stub.HandOverLeadership(request, timeout=timeout_s))).leader)
+        request = catalog_pb2.HandOverLeadershipRequest(node_id=node_id)
+        return str((await self._call("HandOverLeadership", request, Repeat.NEVER)).leader)
 
-    async def authorize(
-        self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S
-    ) -> None:
+    async def authorize(self, operation: GossipOperation, member: str = "", *, request_id: bytes = b"", timeout_s: float = 0.0) -> None:
         """Raises ``PermissionDenied`` if the token of the present task may not do the operation. ``member`` is the one that it is about."""
-        request = catalog_pb2.AuthorizeOperationRequest(
-            header=self._header(request_id, timeout_s), operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member
-        )
-        await answer_of(self._stub.AuthorizeOperation(request, timeout=timeout_s))
+        request = catalog_pb2.AuthorizeOperationRequest(operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member)
+        await self._call("AuthorizeOperation", request, Repeat.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
 
-    async def fire_event(self, event: Event, timeout_s: float = TIMEOUT_S) -> int:
-        """Sends a user event to every agent of the datacenter. Returns its Lamport time."""
-        request = catalog_pb2.FireEventRequest(header=self._header(b"", timeout_s), event=event_to_proto(event))
-        return int((await answer_of(self._stub.FireEvent(request, timeout=timeout_s))).ltime)
+    async def fire_event(self, event: Event) -> int:
+        """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent keeps a repeated event once."""
+        request = catalog_pb2.FireEventRequest(event=event_to_proto(event))
+        return int((await self._call("FireEvent", request, Repeat.AT_EACH_SERVER)).ltime)
 
-    async def list_nodes(
-        self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING, timeout_s: float = TIMEOUT_S
-    ) -> Result[Sequence[Node]]:
+    async def list_nodes(self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING) -> Result[Sequence[Node]]:
         """The nodes, in order of name."""
-        request = catalog_pb2.ListNodesRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta)
-        answer = await answer_of(self._stub.ListNodes(request, timeout=longest_s(options, timeout_s)))
+        request = catalog_pb2.ListNodesRequest(options=options_to_proto(options), node_meta=node_meta)
+        answer = await self._call("ListNodes", request, wait_s=blocking_s(options))
         return result_from([node_from_proto(node) for node in answer.nodes], answer.meta)
 
     async def list_services(
-        self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING, timeout_s: float = TIMEOUT_S
+        self, options: ReadOptions = DEFAULT, *, node_meta: Mapping[str, str] = NOTHING
     ) -> Result[Sequence[ServiceSummary]]:
         """The services, in order of name."""
-        request = catalog_pb2.ListServicesRequest(
-            header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta
-        )
-        answer = await answer_of(self._stub.ListServices(request, timeout=longest_s(options, timeout_s)))
+        request = catalog_pb2.ListServicesRequest(options=options_to_proto(options), node_meta=node_meta)
+        answer = await self._call("ListServices", request, wait_s=blocking_s(options))
         return result_from([summary_from_proto(summary) for summary in answer.services], answer.meta)
 
     async def list_service_instances(
@@ -184,26 +175,22 @@ class CatalogClient:
         tags: Iterable[str] = (),
         node_meta: Mapping[str, str] = NOTHING,
         passing_only: bool = False,
-        timeout_s: float = TIMEOUT_S,
     ) -> Result[Sequence[ServiceInstance]]:
         """The instances of a service that have all of the tags, in order of node and ID."""
         request = catalog_pb2.ListServiceInstancesRequest(
-            header=self._header(b"", timeout_s),
             options=options_to_proto(options),
             service=service,
             tags=tags,
             node_meta=node_meta,
             passing_only=passing_only,
         )
-        answer = await answer_of(self._stub.ListServiceInstances(request, timeout=longest_s(options, timeout_s)))
+        answer = await self._call("ListServiceInstances", request, wait_s=blocking_s(options))
         return result_from([instance_from_proto(instance) for instance in answer.instances], answer.meta)
 
-    async def list_node_services(
-        self, node: str, options: ReadOptions = DEFAULT, *, timeout_s: float = TIMEOUT_S
-    ) -> Result[NodeContent | None]:
+    async def list_node_services(self, node: str, options: ReadOptions = DEFAULT) -> Result[NodeContent | None]:
         """The node with that name or ID, with its services and checks. None if there is no such node."""
-        request = catalog_pb2.ListNodeServicesRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node=node)
-        answer = await answer_of(self._stub.ListNodeServices(request, timeout=longest_s(options, timeout_s)))
+        request = catalog_pb2.ListNodeServicesRequest(options=options_to_proto(options), node=node)
+        answer = await self._call("ListNodeServices", request, wait_s=blocking_s(options))
         content = None
         if answer.HasField("node"):
             services = [service_from_proto(service) for service in answer.services]
@@ -218,21 +205,17 @@ class CatalogClient:
         service: str = "",
         state: HealthStatus | None = None,
         node_meta: Mapping[str, str] = NOTHING,
-        timeout_s: float = TIMEOUT_S,
     ) -> Result[Sequence[Check]]:
         """The checks of ``node``, or else of ``service``, or else with ``state`` (None: any), in order of node and ID."""
-        request = catalog_pb2.ListChecksRequest(header=self._header(b"", timeout_s), options=options_to_proto(options), node_meta=node_meta)
+        request = catalog_pb2.ListChecksRequest(options=options_to_proto(options), node_meta=node_meta)
         if node:
             request.node = node
         elif service:
             request.service = service
         else:
             request.state = status_to_proto(state) if state is not None else catalog_pb2.HEALTH_STATUS_UNSPECIFIED
-        answer = await answer_of(self._stub.ListChecks(request, timeout=longest_s(options, timeout_s)))
+        answer = await self._call("ListChecks", request, wait_s=blocking_s(options))
         return result_from([check_from_proto(check) for check in answer.checks], answer.meta)
-
-    def _header(self, request_id: bytes, timeout_s: float) -> common_pb2.RequestHeader:
-        return request_header(self._datacenter, timeout_s, request_id)
 
 
 def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:
@@ -245,9 +228,9 @@ def options_to_proto(options: ReadOptions) -> common_pb2.ReadOptions:
     )
 
 
-def longest_s(options: ReadOptions, timeout_s: float) -> float:
-    """The time limit of the call, which is longer for a blocking query."""
-    return timeout_s + (options.wait_s or 300.0) if options.wait_index else timeout_s
+def blocking_s(options: ReadOptions) -> float:
+    """The time for which the server may wait for a change."""
+    return (options.wait_s or 300.0) if options.wait_index else 0.0
 
 
 def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:

@@ -7,8 +7,7 @@ from typing import NamedTuple
 
 from grpc import aio
 
-from rostra.common.role_clients.calls import request_header
-from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.role_clients.calls import answer_of, request_header
 from rostra.v1 import dns_pb2, dns_pb2_grpc
 
 DEFAULT_TIMEOUT_S = 5.0
@@ -46,13 +45,7 @@ class DnsClient:
         the service. What the token of the present task may not read is missing."""
         names = [dns_pb2.InstanceName(node=node, id=service_id) for node, service_id in instances]
         request = dns_pb2.ExplainRequest(header=request_header(datacenter, timeout_s), service=service, instances=names)
-        try:
-            return readable(await self._stub.Explain(request, timeout=timeout_s))
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
+        return await answer_of(self._stub.Explain(request, timeout=timeout_s))
 
     async def _query(self, request: dns_pb2.QueryRequest, timeout_s: float) -> dns_pb2.QueryResponse:
-        try:
-            return readable(await self._stub.Query(request, timeout=timeout_s))
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
+        return await answer_of(self._stub.Query(request, timeout=timeout_s))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from grpc import aio
 from msgspec import Struct
@@ -13,11 +13,11 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.proto import coordinates_from_proto
+from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
 from rostra.common.rpc.status import error_from_rpc, readable
-from rostra.errors import RostraError, Unavailable
 from rostra.v1 import gossip_pb2
 from rostra.v1.gossip_pb2_grpc import GossipServiceStub
 
@@ -135,7 +135,7 @@ class GossipClient:
 
     async def get_status(self, timeout_s: float = HOLD_S) -> GossipStatus:
         """The identity of the node, and the status of its pools."""
-        answer = await _call(self._stub.GetStatus(gossip_pb2.GetStatusRequest(), timeout=timeout_s))
+        answer = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(), timeout=timeout_s))
         identity = Identity(
             name=answer.node.name,
             id=answer.node.id,
@@ -161,7 +161,7 @@ class GossipClient:
 
         def ask(after: str) -> Awaitable[gossip_pb2.ListMembersResponse]:
             request = gossip_pb2.ListMembersRequest(pool=_pool(pool), status=wanted, paged=True, after=after)
-            return _call(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
+            return answer_of(self._stub.ListMembers(request, timeout=timeout_s or HOLD_S))
 
         async for answer in all_pages(ask, lambda answer: str(answer.members[-1].name)):
             members += map(member_from_proto, answer.members)
@@ -194,36 +194,36 @@ class GossipClient:
     async def join_each(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> JoinOutcome:
         """As ``join``, but also returns the reason of each failure."""
         request = gossip_pb2.JoinRequest(pool=_pool(pool), addresses=addresses)
-        answer = await _call(self._stub.Join(request, timeout=timeout_s))
+        answer = await answer_of(self._stub.Join(request, timeout=timeout_s))
         return JoinOutcome(answer.joined, {failure.address: failure.reason for failure in answer.failures})
 
     async def leave(self, pool: str | None = None, timeout_s: float = LEAVE_TIMEOUT_S) -> None:
         """Leaves the pool (None: both pools). Gossip then stops."""
-        await _call(self._stub.Leave(gossip_pb2.LeaveRequest(pool=_pool(pool)), timeout=timeout_s))
+        await answer_of(self._stub.Leave(gossip_pb2.LeaveRequest(pool=_pool(pool)), timeout=timeout_s))
 
     async def force_leave(self, name: str, prune: bool = False, pool: str = LAN, timeout_s: float = HOLD_S) -> None:
         """Marks a failed member as left."""
         request = gossip_pb2.ForceLeaveRequest(name=name, prune=prune, pool=_pool(pool))
-        await _call(self._stub.ForceLeave(request, timeout=timeout_s))
+        await answer_of(self._stub.ForceLeave(request, timeout=timeout_s))
 
     async def report_missing(self, sought: Sequence[Member], failed: Sequence[Member], timeout_s: float = HOLD_S) -> None:
         """Has gossip look for the members in ``sought``, and list those in ``failed`` as failed. At most ``MAX_MISSING`` of each."""
         request = gossip_pb2.ReportMissingRequest(sought=map(_missing_to_proto, sought), failed=map(_missing_to_proto, failed))
-        await _call(self._stub.ReportMissing(request, timeout=timeout_s))
+        await answer_of(self._stub.ReportMissing(request, timeout=timeout_s))
 
     async def set_tags(
         self, tags: Mapping[str, str], remove: Iterable[str] = (), pool: str | None = None, timeout_s: float = HOLD_S
     ) -> Mapping[str, str]:
         """Sets and removes tags of this member. Returns its new tags."""
         request = gossip_pb2.SetTagsRequest(pool=_pool(pool), set=tags, remove=remove)
-        return dict((await _call(self._stub.SetTags(request, timeout=timeout_s))).tags)
+        return dict((await answer_of(self._stub.SetTags(request, timeout=timeout_s))).tags)
 
     async def send_user_event(
         self, name: str, payload: bytes = b"", *, coalesce: bool = False, pool: str = LAN, timeout_s: float = HOLD_S
     ) -> int:
         """Broadcasts a user event. Returns its Lamport time."""
         request = gossip_pb2.SendUserEventRequest(name=name, payload=payload, coalesce=coalesce, pool=_pool(pool))
-        return int((await _call(self._stub.SendUserEvent(request, timeout=timeout_s))).ltime)
+        return int((await answer_of(self._stub.SendUserEvent(request, timeout=timeout_s))).ltime)
 
     async def watch_user_events(self, pool: str = LAN) -> AsyncGenerator[UserEvent, None]:
         """Yields the user events that arrive from now on."""
@@ -252,7 +252,7 @@ class GossipClient:
     ) -> KeyList:
         """The gossip keys, and how many members have each of them."""
         request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only)
-        answer = await _call(self._stub.ListKeys(request, timeout=timeout_s))
+        answer = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
         return KeyList(dict(answer.keys), dict(answer.primary_keys), answer.members, dict(answer.errors))
 
     async def change_key(
@@ -261,7 +261,7 @@ class GossipClient:
         """Installs a key on every member, makes it the primary key, or removes it."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
         request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor)
-        answer = await _call(self._stub.ChangeKey(request, timeout=timeout_s))
+        answer = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
         return KeyChange(answer.members, answer.responses, dict(answer.errors))
 
     async def stats(self, timeout_s: float = 1.0) -> Mapping[str, Mapping[str, str]]:
@@ -275,7 +275,7 @@ class GossipClient:
 
         def ask(after: str) -> Awaitable[gossip_pb2.ListCoordinatesResponse]:
             request = gossip_pb2.ListCoordinatesRequest(pool=_pool(pool), paged=True, after=after)
-            return _call(self._stub.ListCoordinates(request, timeout=timeout_s))
+            return answer_of(self._stub.ListCoordinates(request, timeout=timeout_s))
 
         async for answer in all_pages(ask, lambda answer: str(answer.coordinates[-1].name)):
             found |= coordinates_from_proto(answer.coordinates)
@@ -324,13 +324,3 @@ def _member_event(message: gossip_pb2.WatchMembersResponse) -> MemberEvent | Non
 
 def _pool(pool: str | None) -> gossip_pb2.Pool.ValueType:
     return gossip_pb2.POOL_UNSPECIFIED if pool is None else _POOL_NUMBERS[pool]
-
-
-async def _call(call: Any) -> Any:
-    try:
-        return readable(await call)
-    except aio.AioRpcError as error:
-        raise error_from_rpc(error) from None
-    except aio.UsageError as error:
-        problem: RostraError = Unavailable(str(error))
-        raise problem from None

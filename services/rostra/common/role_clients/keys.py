@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
-from contextlib import contextmanager
-from typing import Any
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from typing import Final
 
-from grpc import aio
 from msgspec import Struct
 
-from rostra.common.model.consistency import Consistency
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.key_answers import FoundKey, FoundKeys, ListedKeys
 from rostra.common.model.keys import KeyOperation, KeyValue, KeyVerb, Transaction, TransactionResult
 from rostra.common.model.proto_keys import key_value_from_proto, transaction_result_from_proto, transaction_to_proto
-from rostra.common.role_clients.calls import TIMEOUT_S, answer_of, request_header
-from rostra.common.rpc.status import error_from_rpc, readable
-from rostra.errors import Unavailable
+from rostra.common.role_clients.calls import Repeat, ServerClient, converted
+from rostra.errors import PermissionDenied, Unavailable, Unsupported
 from rostra.v1 import common_pb2, keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+
+FEW: Final = 4
+"""So many keys of the largest size fit into the answer of a single call, which costs less than a stream."""
 
 
 class Outcome(Struct, frozen=True):
@@ -27,26 +29,31 @@ class Outcome(Struct, frozen=True):
     reason: str = ""
 
 
-class KeyValueClient:
-    """Calls one catalog, for its own datacenter or the named one."""
+class KeyValueClient(ServerClient):
+    """Keys and transactions."""
 
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        self._stub: Any = KeyValueServiceStub(channel)
-        self._datacenter = datacenter
+    stub = KeyValueServiceStub
 
-    async def get(
-        self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT, timeout_s: float = TIMEOUT_S
-    ) -> keys_pb2.GetKeysResponse:
-        """The message with the keys: those who read much convert only what they need. It may have fewer results than there are ``keys``:
-        ask again for the rest."""
-        request = self._get(keys, consistency, timeout_s)
-        answer: keys_pb2.GetKeysResponse = await answer_of(self._stub.GetKeys(request, timeout=timeout_s))
+    async def get(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse:
+        """The message with at most 1024 keys. It may have fewer results than there are ``keys``: ask again for the rest."""
+        answer: keys_pb2.GetKeysResponse = await self._call("GetKeys", keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys))
         return answer
 
+    async def find(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys:
+        """``get`` as domain values. Raises ``PermissionDenied`` if the token lost a right that it had when the request was checked."""
+        return _found(await self.get(keys, consistency))
+
     def get_at_once(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse | None:
-        """``get`` without a turn of the event loop. None if the catalog is in another process, would have to wait, or refuses."""
-        at_once: Callable[[object], keys_pb2.GetKeysResponse | None] | None = getattr(self._stub.GetKeys, "at_once", None)
-        return None if at_once is None else at_once(self._get(keys, consistency, TIMEOUT_S))
+        """``get`` in this datacenter without a turn of the event loop. None if the catalog is in another process, would have to wait, or
+        refuses."""
+        channel = self._servers.channel_now()
+        at_once = None if channel is None else getattr(self._method(channel, "GetKeys"), "at_once", None)
+        return None if at_once is None else at_once(keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys))
+
+    def find_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
+        """``get_at_once`` as domain values. None also if a key is refused: ``find`` raises the refusal."""
+        answer = self.get_at_once(keys, consistency)
+        return None if answer is None or any(result.refusal for result in answer.results) else _found(answer)
 
     async def list(
         self,
@@ -57,35 +64,27 @@ class KeyValueClient:
         separator: bytes = b"",
         after: bytes = b"",
         limit: int = 0,
-        timeout_s: float = TIMEOUT_S,
-    ) -> AsyncGenerator[tuple[common_pb2.ReadMeta | None, Sequence[KeyValue]], None]:
-        """The keys with that prefix in parts, all of one moment. The first part has the freshness and the index of the answer."""
-        call = self._stub.ListKeyValues(
-            keys_pb2.ListKeyValuesRequest(
-                header=request_header(self._datacenter, timeout_s),
-                consistency=common_pb2.Consistency.ValueType(consistency.value),
-                prefix=prefix,
-                names_only=names_only,
-                separator=separator,
-                after=after,
-                limit=limit,
-            )
+    ) -> ListedKeys:
+        """Returns as soon as the first part is there. ``names_only``: the keys without values, each up to the first separator behind the
+        prefix. ``after`` and ``limit`` select a part of the list."""
+        request = keys_pb2.ListKeyValuesRequest(
+            consistency=_level(consistency), prefix=prefix, names_only=names_only, separator=separator, after=after, limit=limit
         )
-        with _reading(call):
-            async for part in call:
-                meta = part.meta if readable(part).HasField("meta") else None
-                yield meta, [key_value_from_proto(record) for record in part.records]
+        first, others = await self._stream("ListKeyValues", request)
+        if not first.HasField("meta"):
+            await others.aclose()
+            raise Unavailable("the catalog did not say how fresh its answer is")
+        return ListedKeys(first.meta.index, _contact(first.meta), converted(_records, others, first))
 
-    async def write(self, operation: KeyOperation, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> Outcome:
+    async def write(self, operation: KeyOperation, *, request_id: bytes = b"") -> Outcome:
         """Applies one writing operation."""
-        header = request_header(self._datacenter, timeout_s, request_id)
         if operation.verb in (KeyVerb.DELETE, KeyVerb.DELETE_CAS, KeyVerb.DELETE_TREE):
-            removal = keys_pb2.DeleteKeysRequest(header=header, key=operation.key, with_prefix=operation.verb is KeyVerb.DELETE_TREE)
+            removal = keys_pb2.DeleteKeysRequest(key=operation.key, with_prefix=operation.verb is KeyVerb.DELETE_TREE)
             if operation.verb is KeyVerb.DELETE_CAS:
                 removal.only_at_index = operation.index
-            removed = await answer_of(self._stub.DeleteKeys(removal, timeout=timeout_s))
+            removed = await self._call("DeleteKeys", removal, Repeat.WITH_ID, request_id=request_id)
             return Outcome(removed.applied, removed.index)
-        change = keys_pb2.PutKeyRequest(header=header, key=operation.key, value=operation.value, flags=operation.flags)
+        change = keys_pb2.PutKeyRequest(key=operation.key, value=operation.value, flags=operation.flags)
         match operation.verb:
             case KeyVerb.CAS:
                 change.only_at_index = operation.index
@@ -95,57 +94,57 @@ class KeyValueClient:
                 change.release = operation.session
             case _:
                 assert operation.verb is KeyVerb.SET, f"{operation.verb} does not write"
-        written = await answer_of(self._stub.PutKey(change, timeout=timeout_s))
+        written = await self._call("PutKey", change, Repeat.WITH_ID, request_id=request_id)
         return Outcome(written.applied, written.index, written.reason)
 
     async def transact(
-        self,
-        transaction: Transaction,
-        consistency: Consistency = Consistency.DEFAULT,
-        *,
-        request_id: bytes = b"",
-        timeout_s: float = TIMEOUT_S,
+        self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT, *, request_id: bytes = b""
     ) -> tuple[int, TransactionResult]:
         """Applies all operations together, or none. Returns the log index and the result, which has the errors if nothing was changed."""
-        request = keys_pb2.TransactRequest(
-            header=request_header(self._datacenter, timeout_s, request_id),
-            transaction=transaction_to_proto(transaction),
-            consistency=common_pb2.Consistency.ValueType(consistency.value),
-        )
-        answer = await answer_of(self._stub.Transact(request, timeout=timeout_s))
-        return answer.index, transaction_result_from_proto(answer.result)
+        request = keys_pb2.TransactRequest(transaction=transaction_to_proto(transaction), consistency=_level(consistency))
+        answer = await self._call("Transact", request, Repeat.WITH_ID, request_id=request_id)
+        return answer.index, _result(answer)
 
-    async def stream_transaction(
-        self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT, timeout_s: float = TIMEOUT_S
+    async def read(
+        self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT
     ) -> AsyncGenerator[TransactionResult, None]:
-        """The result of a transaction that only reads, in parts. An older server raises ``Unsupported``."""
-        call = self._stub.StreamTransaction(
-            keys_pb2.StreamTransactionRequest(
-                header=request_header(self._datacenter, timeout_s),
-                transaction=transaction_to_proto(transaction),
-                consistency=common_pb2.Consistency.ValueType(consistency.value),
-            )
-        )
-        with _reading(call):
-            async for part in call:
-                yield transaction_result_from_proto(readable(part).result)
-
-    def _get(self, keys: Sequence[bytes], consistency: Consistency, timeout_s: float) -> keys_pb2.GetKeysRequest:
-        return keys_pb2.GetKeysRequest(
-            header=request_header(self._datacenter, timeout_s),
-            consistency=common_pb2.Consistency.ValueType(consistency.value),
-            keys=keys,
-        )
+        """The result of a transaction that only reads, in parts of one moment, because it may be larger than a message. If it fails, the
+        only part has the errors."""
+        message, level = transaction_to_proto(transaction), _level(consistency)
+        if len(transaction.operations) > FEW or any(operation.verb is KeyVerb.GET_TREE for operation in transaction.operations):
+            request = keys_pb2.StreamTransactionRequest(transaction=message, consistency=level)
+            try:
+                first, others = await self._stream("StreamTransaction", request)
+            except Unsupported:
+                pass  # a server of an older version answers in one message, or says that the results are too large
+            else:
+                async with aclosing(converted(_result, others, first)) as parts:
+                    async for part in parts:
+                        yield part
+                return
+        yield _result(await self._call("Transact", keys_pb2.TransactRequest(transaction=message, consistency=level)))
 
 
-@contextmanager
-def _reading(call: Any) -> Iterator[None]:
-    """Converts the errors of a stream, and ends it."""
-    try:
-        yield
-    except aio.AioRpcError as error:
-        raise error_from_rpc(error) from None
-    except aio.UsageError as error:
-        raise Unavailable(str(error)) from None
-    finally:
-        call.cancel()
+def _level(consistency: Consistency) -> common_pb2.Consistency.ValueType:
+    return common_pb2.Consistency.ValueType(consistency.value)
+
+
+def _found(answer: keys_pb2.GetKeysResponse) -> FoundKeys:
+    if not answer.results:
+        raise Unavailable("the catalog answered without a key")
+    if refusal := next((each.refusal for each in answer.results if each.refusal), ""):
+        raise PermissionDenied(refusal)
+    found = [FoundKey(key_value_from_proto(each.record) if each.HasField("record") else None, each.index) for each in answer.results]
+    return FoundKeys(found, _contact(answer.meta))
+
+
+def _contact(meta: common_pb2.ReadMeta) -> Contact:
+    return Contact(known_leader=meta.known_leader, last_contact_ms=meta.last_contact_ms)
+
+
+def _records(part: keys_pb2.ListKeyValuesResponse) -> Sequence[KeyValue]:
+    return [key_value_from_proto(record) for record in part.records]
+
+
+def _result(answer: keys_pb2.TransactResponse | keys_pb2.StreamTransactionResponse) -> TransactionResult:
+    return transaction_result_from_proto(answer.result)

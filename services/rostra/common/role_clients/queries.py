@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
-from grpc import aio
 from msgspec import Struct
 
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.proto import instance_from_proto
 from rostra.common.model.proto_queries import query_from_proto, query_to_proto
 from rostra.common.model.queries import PreparedQuery
-from rostra.common.role_clients.calls import TIMEOUT_S, answer_of, request_header
-from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, longest_s, options_to_proto, result_from
+from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.catalog import DEFAULT, ReadOptions, Result, blocking_s, options_to_proto, result_from
+from rostra.common.rpc.hold_time import call_limit_s
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
@@ -37,38 +36,31 @@ class Found(Struct, frozen=True):
     sorted: bool = False
 
 
-class QueryClient:
-    """Calls one catalog, for its own datacenter or the named one. Methods raise ``rostra.errors``."""
+class QueryClient(ServerClient):
+    """Stores and executes prepared queries."""
 
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        self._stub: Any = QueryServiceStub(channel)
-        self._datacenter = datacenter
+    stub = QueryServiceStub
 
-    async def create(self, query: PreparedQuery, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> tuple[str, int]:
+    async def create(self, query: PreparedQuery, *, request_id: bytes = b"") -> tuple[str, int]:
         """Stores a new query, which has no ID yet. Returns its ID, and the log index."""
-        header = request_header(self._datacenter, timeout_s, request_id)
-        request = queries_pb2.CreateQueryRequest(header=header, query=query_to_proto(query))
-        answer = await answer_of(self._stub.CreateQuery(request, timeout=timeout_s))
+        request = queries_pb2.CreateQueryRequest(query=query_to_proto(query))
+        answer = await self._call("CreateQuery", request, Repeat.WITH_ID, request_id=request_id)
         return answer.id, answer.index
 
-    async def update(self, query: PreparedQuery, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def update(self, query: PreparedQuery) -> int:
         """Replaces the whole definition of the query with that ID. Returns the log index. Raises ``NotFound``."""
-        header = request_header(self._datacenter, timeout_s, request_id)
-        request = queries_pb2.UpdateQueryRequest(header=header, query=query_to_proto(query))
-        return int((await answer_of(self._stub.UpdateQuery(request, timeout=timeout_s))).index)
+        request = queries_pb2.UpdateQueryRequest(query=query_to_proto(query))
+        return int((await self._call("UpdateQuery", request, Repeat.WITH_ID)).index)
 
-    async def delete(self, query_id: str, *, request_id: bytes = b"", timeout_s: float = TIMEOUT_S) -> int:
+    async def delete(self, query_id: str) -> int:
         """Removes a query. Returns the log index. Raises ``NotFound``."""
-        request = queries_pb2.DeleteQueryRequest(header=request_header(self._datacenter, timeout_s, request_id), id=query_id)
-        return int((await answer_of(self._stub.DeleteQuery(request, timeout=timeout_s))).index)
+        request = queries_pb2.DeleteQueryRequest(id=query_id)
+        return int((await self._call("DeleteQuery", request, Repeat.WITH_ID)).index)
 
-    async def list(
-        self, options: ReadOptions = DEFAULT, *, query_id: str = "", timeout_s: float = TIMEOUT_S
-    ) -> Result[Sequence[PreparedQuery]]:
+    async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
         """The query with that ID, or all, in order of ID. Empty if there is none."""
-        header = request_header(self._datacenter, timeout_s)
-        request = queries_pb2.ListQueriesRequest(header=header, options=options_to_proto(options), id=query_id)
-        answer = await answer_of(self._stub.ListQueries(request, timeout=longest_s(options, timeout_s)))
+        request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id)
+        answer = await self._call("ListQueries", request, wait_s=blocking_s(options))
         return result_from([query_from_proto(query) for query in answer.queries], answer.meta)
 
     async def execute(
@@ -79,12 +71,11 @@ class QueryClient:
         limit: int = 0,
         near: str = "",
         asker: Asker = Asker(),  # noqa: B008 (frozen)
-        timeout_s: float = TIMEOUT_S,
+        timeout_s: float = 0.0,
     ) -> Result[Found]:
         """Executes the query with that ID or name. ``limit``: most instances; 0: all. ``near`` replaces that of the query.
         Raises ``NotFound`` for an unknown query."""
         request = queries_pb2.ExecuteQueryRequest(
-            header=request_header(self._datacenter, timeout_s),
             options=options_to_proto(options),
             query=query,
             limit=limit,
@@ -92,14 +83,14 @@ class QueryClient:
             agent=asker.agent,
             client=asker.address,
         )
-        answer = await answer_of(self._stub.ExecuteQuery(request, timeout=timeout_s))
+        # The server asks other datacenters only within the time in the header, so a short hold time must not be that time.
+        answer = await self._call("ExecuteQuery", request, timeout_s=timeout_s or call_limit_s(self._servers.hold_s))
         instances = [instance_from_proto(instance) for instance in answer.instances]
         found = Found(answer.service, instances, answer.dns_ttl, answer.datacenter, answer.failovers, answer.sorted)
         return result_from(found, answer.meta)
 
-    async def explain(self, query: str, options: ReadOptions = DEFAULT, *, timeout_s: float = TIMEOUT_S) -> Result[PreparedQuery]:
+    async def explain(self, query: str, options: ReadOptions = DEFAULT) -> Result[PreparedQuery]:
         """The query that this ID or name selects, with its template filled in. Raises ``NotFound``."""
-        header = request_header(self._datacenter, timeout_s)
-        request = queries_pb2.ExplainQueryRequest(header=header, options=options_to_proto(options), query=query)
-        answer = await answer_of(self._stub.ExplainQuery(request, timeout=timeout_s))
+        request = queries_pb2.ExplainQueryRequest(options=options_to_proto(options), query=query)
+        answer = await self._call("ExplainQuery", request)
         return result_from(query_from_proto(answer.query), answer.meta)

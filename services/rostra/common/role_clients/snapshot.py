@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
+from operator import attrgetter
 from typing import Any, Final
 
 from grpc import aio
 from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.role_clients.streams import milliseconds
-from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.role_clients.calls import Repeat, ServerClient, converted, request_header
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.errors import Unavailable
 from rostra.v1 import common_pb2, snapshot_pb2
@@ -29,32 +29,25 @@ class SavedSnapshot(Struct, frozen=True):
     chunks: AsyncIterator[bytes]
 
 
-class SnapshotClient:
-    """``datacenter`` is the target of the requests; empty means the server's datacenter. Methods raise ``rostra.errors``."""
+class SnapshotClient(ServerClient):
+    """Both directions are streams."""
 
-    def __init__(self, channel: aio.Channel, datacenter: str = "") -> None:
-        self._stub = SnapshotServiceStub(channel)
-        self._datacenter = datacenter
+    stub = SnapshotServiceStub
 
-    async def save(self, consistency: Consistency = Consistency.DEFAULT, *, hold_s: float = HOLD_S) -> SavedSnapshot:
-        """Returns when the first data is available. ``hold_s`` is the maximum wait for a leader."""
-        request = snapshot_pb2.SaveSnapshotRequest(
-            header=self._header(hold_s), consistency=common_pb2.Consistency.ValueType(consistency.value)
-        )
-        call = _opened(self._stub.SaveSnapshot, request)
-        first = await _next(call)
-        if first is None or first.WhichOneof("content") != "description":
-            call.cancel()
+    async def save(self, consistency: Consistency = Consistency.DEFAULT) -> SavedSnapshot:
+        """Returns when the first data is available."""
+        request = snapshot_pb2.SaveSnapshotRequest(consistency=common_pb2.Consistency.ValueType(consistency.value))
+        first, others = await self._stream("SaveSnapshot", request)
+        if first.WhichOneof("content") != "description":
+            await others.aclose()
             raise Unavailable("the server did not send the description of the snapshot")
         what = first.description
-        return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, _data(call))
+        return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others))
 
-    async def restore(self, chunks: AsyncIterator[bytes], *, hold_s: float = HOLD_S) -> int:
+    async def restore(self, chunks: AsyncIterator[bytes]) -> int:
         """Sends a whole file. Returns the log index at which its content replaced the catalog."""
-        call = _opened(self._stub.RestoreSnapshot)
+        call = await self._servers.ask(self._begin_restore, Repeat.NEVER)
         try:
-            await _write(call, snapshot_pb2.RestoreSnapshotRequest(header=self._header(hold_s)))
-            await _next(call)
             if await _send_all(call, chunks):
                 await call.done_writing()
             answer = await _next(call)
@@ -64,15 +57,19 @@ class SnapshotClient:
         finally:
             call.cancel()
 
-    def _header(self, hold_s: float) -> common_pb2.RequestHeader:
-        return common_pb2.RequestHeader(datacenter=self._datacenter, timeout_ms=milliseconds(hold_s))
-
-
-def _opened(method: Any, *request: Any) -> Any:
-    try:
-        return method(*request)
-    except aio.UsageError as error:
-        raise Unavailable(str(error)) from None
+    async def _begin_restore(self, channel: aio.Channel, hold_s: float) -> Any:
+        """Returns the call when the server is ready for the file. Only this part can be repeated, because the file can be read once."""
+        try:
+            call = self._method(channel, "RestoreSnapshot")()
+        except aio.UsageError as error:
+            raise Unavailable(str(error)) from None
+        try:
+            await _write(call, snapshot_pb2.RestoreSnapshotRequest(header=request_header(self._datacenter, hold_s)))
+            await _next(call)
+        except BaseException:
+            call.cancel()
+            raise
+        return call
 
 
 async def _next(call: Any) -> Any:
@@ -99,11 +96,3 @@ async def _write(call: Any, message: Any) -> bool:
     except (aio.AioRpcError, aio.UsageError, asyncio.InvalidStateError):
         return False
     return True
-
-
-async def _data(call: Any) -> AsyncIterator[bytes]:
-    try:
-        while (message := await _next(call)) is not None:
-            yield message.data
-    finally:
-        call.cancel()

@@ -43,14 +43,15 @@ CONTRACTS: Final = (
 SERVICES: Final = {name: service for contract in CONTRACTS for name, service in contract.DESCRIPTOR.services_by_name.items()}
 
 
-def forward(services: Iterable[str], channel: aio.Channel) -> Handlers:
-    """The methods of these services of ``rostra.v1``. The process behind ``channel`` answers them. Messages are not parsed."""
+def forward(services: Iterable[str], channel: aio.Channel, limit_s: float = HOLD_S) -> Handlers:
+    """The methods of these services of ``rostra.v1``. The process behind ``channel`` answers them. Messages are not parsed.
+    ``limit_s`` is the time limit of a single call that comes without one."""
     handlers = Handlers()
     for service in services:
         descriptor = SERVICES[service]
         for method in descriptor.methods:
             path = f"/{descriptor.full_name}/{method.name}"
-            handlers.methods[path] = _forwarder(path, channel, method.client_streaming, method.server_streaming)
+            handlers.methods[path] = _forwarder(path, channel, method.client_streaming, method.server_streaming, limit_s)
     return handlers
 
 
@@ -71,13 +72,15 @@ def readiness(services: Iterable[str], channel: aio.Channel) -> Readiness:
     return {f"rostra.v1.{service}": asking(f"rostra.v1.{service}") for service in services}
 
 
-def _forwarder(path: str, channel: aio.Channel, client_streaming: bool, server_streaming: bool) -> grpc.RpcMethodHandler[Any, Any]:
+def _forwarder(
+    path: str, channel: aio.Channel, client_streaming: bool, server_streaming: bool, limit_s: float
+) -> grpc.RpcMethodHandler[Any, Any]:
     # grpc.aio inspects whether a handler is a coroutine function, so each handler must be defined by ``async def``, not by a lambda.
     if not server_streaming:
         call: Any = channel.unary_unary(path)
 
         async def unary(request: bytes, context: Any) -> bytes:
-            return await _unary(call, request, context)
+            return await _unary(call, request, context, limit_s)
 
         return grpc.unary_unary_rpc_method_handler(unary)
     if not client_streaming:
@@ -101,11 +104,11 @@ def _forwarder(path: str, channel: aio.Channel, client_streaming: bool, server_s
     return grpc.stream_stream_rpc_method_handler(both)
 
 
-async def _unary(call: Any, request: bytes, context: Any) -> bytes:
+async def _unary(call: Any, request: bytes, context: Any, limit_s: float) -> bytes:
     remaining = context.time_remaining()
     take_token(context)
     try:
-        answer: bytes = await call(request, timeout=HOLD_S if remaining is None else remaining)
+        answer: bytes = await call(request, timeout=limit_s if remaining is None else remaining)
     except aio.AioRpcError as error:
         await context.abort(error.code(), error.details() or "", tuple(error.trailing_metadata() or ()))
     return answer

@@ -80,7 +80,7 @@ class Row(NamedTuple):
 
     def at(self, listener: Listener) -> Who | None:
         """None: the listener does not offer the method."""
-        return dict(zip(Listener, self[: len(Listener)], strict=True))[listener]
+        return dict(zip(Listener, (self.grpc_port, self.server_port, self.role_door), strict=True))[listener]
 
 
 def _everywhere(who: Who, http: str = "", operation: Operation | None = None) -> Row:

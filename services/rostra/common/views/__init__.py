@@ -15,6 +15,7 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
 ``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
 ``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
+``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
 
-All modules are pure except ``hub``, the two drivers, ``waiting_readers`` and ``applied_index``.
+All modules are pure except ``hub``, ``servers``, the two drivers, ``waiting_readers`` and ``applied_index``.
 """

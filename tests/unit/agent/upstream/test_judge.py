@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
-from rostra.agent.upstream.current_catalog import CurrentCatalog
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.calls import answer_of
@@ -16,6 +16,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.views.callers import Callers
+from rostra.common.views.servers import Servers
 from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest, NoServers, PermissionDenied
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
@@ -36,7 +37,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 def judge_of(*servers: Handlers) -> CatalogJudge:
     """The judge of an agent without the ``acl`` block."""
     upstreams, views = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers]), KnownTokens({})
-    return CatalogJudge(upstreams, CurrentCatalog(upstreams, cast(Any, views)), Callers(views, "dc1"))
+    return CatalogJudge(Servers(upstreams, cast(Any, views), 60.0, random.Random(1)), Callers(views, "dc1"))
 
 
 @pytest.mark.parametrize("is_older", [False, True])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import random
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -11,12 +12,12 @@ import pytest
 from grpc import aio
 
 from rostra.agent.upstream import server_channel
-from rostra.agent.upstream.current_catalog import CurrentCatalog
 from rostra.agent.upstream.server_channel import ServerChannel
 from rostra.common.rpc.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
+from rostra.common.views.servers import Servers
 from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest, Busy, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome
 from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, PutKeyRequest, PutKeyResponse
@@ -27,14 +28,7 @@ from rostra.v1.registration_pb2_grpc import (
     RegistrationServiceStub,
     add_RegistrationServiceServicer_to_server,
 )
-
-
-class Views:
-    upstream = "first"
-    silent = ""
-
-    def no_leader_error(self) -> RostraError:
-        return NoServers(())
+from tests.unit.common.views.moving_views import Views
 
 
 class Server(RegistrationServiceServicer, KeyValueServiceServicer):
@@ -82,7 +76,7 @@ class Agent:
             handlers.add(add_RegistrationServiceServicer_to_server, server)
             handlers.add(add_KeyValueServiceServicer_to_server, server)
             upstreams.append(Upstream(name, InProcessChannel(handlers)))
-        servers: Any = ServerChannel(CurrentCatalog(FixedUpstreams(upstreams), self.views, hold_s=1.0))
+        servers: Any = ServerChannel(Servers(FixedUpstreams(upstreams), self.views, 1.0, random.Random(1)))
         channel = InProcessChannel(forward(("RegistrationService", "KeyValueService"), servers))
         self.programs, self.keys = RegistrationServiceStub(channel), KeyValueServiceStub(channel)
 

@@ -21,10 +21,8 @@ def put(key: bytes, value: bytes = b"v", **more) -> KeyOperation:
 
 
 async def listed(world: World, prefix: bytes, **options) -> tuple[int, list[KeyValue]]:
-    parts = [part async for part in world.keys.list(prefix, **options)]
-    assert parts[0][0] is not None
-    assert all(meta is None for meta, _ in parts[1:])
-    return parts[0][0].index, [record for _, records in parts for record in records]
+    found = await world.keys.list(prefix, **options)
+    return found.index, [record async for records in found.parts for record in records]
 
 
 async def test_a_key_is_written_read_and_removed(world: World) -> None:

@@ -2,23 +2,17 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rostra.agent.upstream.current_catalog import CurrentCatalog
-from rostra.agent.upstream.transactions import read_in_parts
 from rostra.catalog.serving.key_reads import read_transaction, read_transaction_in_parts
 from rostra.catalog.store import effects
 from rostra.catalog.store.effects import Faults
 from rostra.catalog.store.undo import Journal
 from rostra.common.model.catalog import HealthStatus, Node
-from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import CatalogVerb, NodeOperation, Transaction
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest
 
 from ..conftest import World
@@ -82,15 +76,14 @@ async def test_a_transaction_is_streamed_only_if_it_reads(world: World) -> None:
     for number in range(12):
         await world.keys.write(op("set", b"t/%d" % number, bytes(500_000)))
     tree, nothing = Transaction((op("get-tree", b"t/"),)), Transaction((op("get-tree", b"none"),))
-    assert sum([len(record.value) async for part in world.keys.stream_transaction(tree) for record in part.results]) == 6_000_000
-    assert [part.results async for part in world.keys.stream_transaction(nothing)] == [()]
+    assert sum([len(record.value) async for part in world.keys.read(tree) for record in part.results]) == 6_000_000
+    assert [part.results async for part in world.keys.read(nothing)] == [()]
     with pytest.raises(BadRequest, match="needs Transact"):
-        await anext(world.keys.stream_transaction(Transaction((op("delete", b"t/1"),))))
+        await anext(world.keys.read(Transaction((op("get-tree", b"t/"), op("delete", b"t/1")))))
 
 
 async def test_a_server_without_the_stream_is_asked_for_one_answer(near: World) -> None:
     await near.keys.write(op("set", b"t/1", b"v"))
     del near.channel._handlers.methods["/rostra.v1.KeyValueService/StreamTransaction"]
-    current = CurrentCatalog(FixedUpstreams([Upstream("old", near.channel)]), SimpleNamespace(upstream="old"))
-    parts = read_in_parts(current, Transaction((op("get-tree", b"t/"),)), Consistency.DEFAULT, "")
+    parts = near.keys.read(Transaction((op("get-tree", b"t/"),)))
     assert [record.value async for part in parts for record in part.results] == [b"v"]

@@ -105,7 +105,7 @@ async def test_of_several_keys_each_is_refused_for_itself(world: World) -> None:
 
 
 async def listed(world: World, prefix: bytes = b"", **more) -> list[bytes]:
-    return [record.key async for _, part in world.keys.list(prefix, **more) for record in part]
+    return [record.key async for part in (await world.keys.list(prefix, **more)).parts for record in part]
 
 
 async def test_lists_of_keys_leave_out_what_is_hidden(world: World) -> None:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.access import AccessKind, AccessRecord
 from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.catalog import ReadOptions, Result
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.time_slices import begin_request, in_slices
@@ -27,7 +28,6 @@ from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, NO_RIGHTS
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Handler, Route
 from rostra.gateway.api.base.subject import Context, Subject
-from rostra.gateway.api.base.upstreams import AclApi
 from rostra.gateway.http.answer import Answer, Header, HttpError
 from rostra.gateway.http.bodies import Body
 from rostra.gateway.http.encoding import encode_json, join_list
@@ -51,11 +51,11 @@ NAMES: Final = {
 class AclSubject(Subject):
     """Endpoints that exist only with access control."""
 
-    def __init__(self, context: Context, acl: AclApi) -> None:
+    def __init__(self, context: Context, acl: AccessClient) -> None:
         super().__init__(context)
         self._acl = acl
 
-    def _asked(self, request: Request) -> AclApi:
+    def _asked(self, request: Request) -> AccessClient:
         """The records of the datacenter that the request names."""
         return self._acl.of(self._other(request))
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from rostra.common.role_clients.access import AccessClient
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
@@ -15,7 +16,6 @@ from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.rights import NO_RIGHTS
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.api.base.subject import Context
-from rostra.gateway.api.base.upstreams import AclApi
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
@@ -37,7 +37,7 @@ class LoginBody(Body):
 class LoginEndpoints(AclSubject):
     """Limits the failed logins of each address."""
 
-    def __init__(self, context: Context, acl: AclApi) -> None:
+    def __init__(self, context: Context, acl: AccessClient) -> None:
         super().__init__(context, acl)
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 

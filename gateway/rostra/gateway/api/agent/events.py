@@ -57,7 +57,7 @@ class EventEndpoints(Subject):
         event = Event(str(uuid.uuid4()), required(request.tail, "name"), request.body, node, service, tag)
         try:
             encode_event(event)  # refuses a large payload here, because a message to the servers is limited too
-            await self._backends.event_sender.fire_event(event, self._other(request))
+            await self._servers(request).fire_event(event)
         except BadRequest as error:
             if error.field == "payload":
                 raise HttpError(500, f'1 error occurred:\n\t* error broadcasting event to segment "": {error}\n\n') from None

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 
 from msgspec import Struct
 
+from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.views.reader import Outcome
 from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
@@ -37,6 +38,10 @@ class Subject:
     def _other(self, request: Request) -> str:
         """The datacenter that the request names, or an empty string if it is this one."""
         return other_datacenter(request.parameters.get("dc"), self._settings.datacenter)
+
+    def _servers(self, request: Request) -> CatalogClient:
+        """The servers of the datacenter that the request names."""
+        return self._backends.catalog.of(self._other(request))
 
     def _options(self, request: Request) -> ReadOptions:
         settings = self._settings

@@ -11,8 +11,8 @@ from typing import Final
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyValue
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.time_slices import TimeSlice, begin_request
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.api.kv.key_requests import key_of
 from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer
 from rostra.gateway.http.encoding import indent_json, join_list
@@ -26,7 +26,7 @@ PIECE_ITEMS: Final = 1024
 MAX_PAGE: Final = 2**32 - 1
 
 
-async def list_keys(keys: KeyApi, request: Request, consistency: Consistency, datacenter: str, *, pretty: bool) -> Answer | StreamedAnswer:
+async def list_keys(keys: KeyValueClient, request: Request, consistency: Consistency, *, pretty: bool) -> Answer | StreamedAnswer:
     """The answer to ``?recurse`` or ``?keys``. The parameters ``start-after`` and ``limit`` select a part of the list; Consul has no such
     parameters."""
     parameters, prefix = request.parameters, key_of(request)
@@ -35,7 +35,6 @@ async def list_keys(keys: KeyApi, request: Request, consistency: Consistency, da
     found = await keys.list(
         prefix,
         consistency,
-        datacenter,
         names_only=names_only,
         separator=parameters.get("separator").encode() if names_only else b"",
         after=parameters.get("start-after").encode(),

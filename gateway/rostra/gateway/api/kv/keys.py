@@ -85,9 +85,11 @@ class KeyEndpoints(Subject):
         """A read that does not block, of exactly the name in the request."""
         datacenter = self._other(request)
         if is_list(request.parameters):
-            return await list_keys(self._backends.keys, request, options.consistency, datacenter, pretty=is_pretty(request, self._settings))
+            return await list_keys(
+                self._backends.keys.of(datacenter), request, options.consistency, pretty=is_pretty(request, self._settings)
+            )
         get = self._get(request, options)
-        found = await self._backends.keys.get((get.key,), get.consistency, datacenter)
+        found = await self._backends.keys.of(datacenter).find((get.key,), get.consistency)
         return get.answer(found.keys[0], found.contact)
 
     def _get(self, request: Request, options: ReadOptions) -> KeyGet:

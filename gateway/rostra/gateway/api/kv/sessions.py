@@ -38,19 +38,19 @@ class SessionEndpoints(Subject):
 
     async def create(self, request: Request) -> Answer:
         session = new_session(request.body, self._settings.node_name)
-        session_id = await refused_as_in_consul(self._backends.sessions.create(session, self._other(request)))
+        session_id, _ = await refused_as_in_consul(self._backends.sessions.of(self._other(request)).create(session))
         return self._json(request, {"ID": session_id})
 
     async def destroy(self, request: Request) -> Answer:
         """Answers ``true`` also for an unknown session."""
-        await refused_as_in_consul(self._backends.sessions.destroy(required_session_id(request.tail), self._other(request)))
+        await refused_as_in_consul(self._backends.sessions.of(self._other(request)).destroy(required_session_id(request.tail)))
         return self._json(request, True)
 
     async def renew(self, request: Request) -> Answer:
         """The header says when the session really ends. By default that is after twice its time to live."""
         session_id = required_session_id(request.tail)
         try:
-            session, ends_in_s = await self._backends.sessions.renew(session_id, self._other(request))
+            session, ends_in_s = await self._backends.sessions.of(self._other(request)).renew(session_id)
         except NotFound:
             raise HttpError(404, f"Session id '{request.tail}' not found") from None
         ends_in = () if ends_in_s is None else ((b"X-Rostra-Session-Ends-In", b"%.1f" % ends_in_s),)

@@ -49,8 +49,8 @@ class TransactionEndpoint(Subject):
         if (errors := errors or find_errors(transaction)) or not transaction.operations:
             return self._answer(request, [], errors, datacenter, only_reads=only_reads)
         if only_reads:
-            return await self._read(request, self._backends.keys.read(transaction, options.consistency, datacenter), datacenter)
-        result = await self._backends.keys.transact(transaction, options.consistency, datacenter)
+            return await self._read(request, self._backends.keys.of(datacenter).read(transaction, options.consistency), datacenter)
+        _, result = await self._backends.keys.of(datacenter).transact(transaction, options.consistency)
         return self._answer(request, self._records(result, datacenter), result.errors, datacenter, only_reads=False)
 
     async def _read(self, request: Request, parts: AsyncGenerator[TransactionResult, None], datacenter: str) -> Answer | StreamedAnswer:

@@ -12,7 +12,7 @@ from functools import partial
 from msgspec import Struct, field
 
 from rostra.common.durations import format_duration, parse_duration
-from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer
 from rostra.errors import Conflict
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
@@ -114,7 +114,7 @@ class AutopilotEndpoints(Subject):
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> Answer:
-        state = await self._state(request)
+        state = await self._servers(request).get_autopilot()
         found = state.configuration
         record = ConfigurationBody(
             cleanup_dead_servers=found.cleanup_dead_servers,
@@ -131,19 +131,19 @@ class AutopilotEndpoints(Subject):
         """With ``cas``, the write succeeds only if the configuration has this modify index. The answer is true or false."""
         change = AutopilotChange(_configuration(decode_body(request.body, ConfigurationBody, BAD_CONFIGURATION)), _cas(request))
         try:
-            await self._backends.autopilot.set_autopilot(change, request.parameters.get("dc"))
+            await self._servers(request).set_autopilot(change)
         except Conflict:
             return self._json(request, False)
         return self._json(request, True)
 
     async def health(self, request: Request) -> Answer:
         """The status is 429 if a server is unhealthy."""
-        state = await self._state(request)
+        state = await self._servers(request).get_autopilot()
         record = HealthRecord(state.healthy, state.failure_tolerance, [_server(server) for server in state.servers])
         return self._json(request, record, status=200 if state.healthy else UNHEALTHY)
 
     async def state(self, request: Request) -> Answer:
-        state = await self._state(request)
+        state = await self._servers(request).get_autopilot()
         record = StateRecord(
             healthy=state.healthy,
             failure_tolerance=state.failure_tolerance,
@@ -153,9 +153,6 @@ class AutopilotEndpoints(Subject):
             voters=[server.id for server in state.servers if server.voter],
         )
         return self._json(request, record)
-
-    async def _state(self, request: Request) -> AutopilotState:
-        return await self._backends.autopilot.get_autopilot(request.parameters.get("dc"))
 
 
 def _configuration(body: ConfigurationBody) -> AutopilotConfiguration:

@@ -12,11 +12,11 @@ from typing import Final
 from rostra.common.access.levels import Resource
 from rostra.common.model.catalog import CoordinateUpdate
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.role_clients.gossip import LAN
+from rostra.common.role_clients.catalog import QUICK_S, CatalogClient
+from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.views.callers import Callers, present_caller
-from rostra.errors import NoServers, RostraError
-from rostra.gateway.api.base.upstreams import CoordinateApi, GossipApi
+from rostra.errors import RostraError
 
 KEPT_S: Final = 1.0
 """How long the coordinates from the catalog are kept before they are requested again."""
@@ -38,7 +38,7 @@ class NodeCoordinates:
     """The coordinates of this datacenter's nodes, by name. Those of members come from gossip, which knows no tokens. The others come from
     the catalog, which shows those that the token of the request may read. Without ``callers``, access control is off."""
 
-    def __init__(self, gossip: GossipApi, catalog: CoordinateApi | None, callers: Callers | None = None) -> None:
+    def __init__(self, gossip: GossipClient, catalog: CatalogClient, callers: Callers | None = None) -> None:
         self._gossip = gossip
         self._catalog = catalog
         self._callers = callers
@@ -56,18 +56,16 @@ class NodeCoordinates:
         if scope not in self._told and len(self._told) >= MAX_SCOPES:
             self._told.clear()
         told = self._told.setdefault(scope, _Told())
-        if self._catalog is not None and (now := asyncio.get_running_loop().time()) >= told.good_until:
+        if (now := asyncio.get_running_loop().time()) >= told.good_until:
             told.good_until = now + RETRY_S
             with contextlib.suppress(RostraError):
-                told.coordinates = await self._catalog.list_told_coordinates()
+                told.coordinates = await self._catalog.list_node_coordinates(QUICK_S, told_only=True)
                 told.good_until = now + KEPT_S
         return {**told.coordinates, **await self._gossip.list_coordinates(LAN)}
 
     async def update(self, update: CoordinateUpdate, datacenter: str) -> None:
         """Writes a coordinate to the catalog. The next read here includes it."""
-        if self._catalog is None:
-            raise NoServers
-        await self._catalog.update_coordinate(update, datacenter)
+        await self._catalog.of(datacenter).update_coordinate(update)
         self._told.clear()
 
 

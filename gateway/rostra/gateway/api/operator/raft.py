@@ -13,7 +13,6 @@ from rostra.errors import BadRequest
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE
 from rostra.gateway.api.base.route import ANSWERS_JSON, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.api.base.upstreams import RaftServers
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.request import Request, check_read_parameters, is_set
 
@@ -61,7 +60,7 @@ class RaftOperator(Subject):
         ]  # fmt: skip
 
     async def configuration(self, request: Request) -> Answer:
-        found = await self._raft(request).configuration(stale=is_set(request.parameters, "stale"))
+        found = await self._servers(request).get_servers(from_leader=not is_set(request.parameters, "stale"))
         servers = [_record(member, found.leader_id) for member in found.members]
         return self._json(request, ConfigurationRecord(servers, found.index))
 
@@ -72,23 +71,19 @@ class RaftOperator(Subject):
             raise HttpError(400, "Bad request: Must specify only one of ?id or ?address")
         if not node_id and not address:
             raise HttpError(400, "Bad request: Must specify either ?id with the server's ID or ?address with IP:port of peer to remove")
-        raft = self._raft(request)
-        found = await raft.configuration()
+        catalog = self._servers(request)
+        found = await catalog.get_servers()
         member = _only(found, "id", node_id, _has_id) if node_id else _only(found, "address", address, _has_address)
-        await raft.remove(member)
+        await catalog.remove_server(member)
         return DONE
 
     async def transfer_leader(self, request: Request) -> Answer:
         """Transfers leadership to the server with this ``id``, or to the most up-to-date voter."""
-        raft, node_id = self._raft(request), request.parameters.get("id")
+        catalog, node_id = self._servers(request), request.parameters.get("id")
         if node_id:
-            _only(await raft.configuration(), "id", node_id, _has_id)
-        await raft.transfer_leader(node_id)
+            _only(await catalog.get_servers(), "id", node_id, _has_id)
+        await catalog.hand_over_leadership(node_id)
         return self._json(request, TransferRecord(True))
-
-    def _raft(self, request: Request) -> RaftServers:
-        other = self._other(request)
-        return self._backends.servers_elsewhere(other) if other else self._backends.raft
 
 
 def _record(member: RaftMember, leader_id: str) -> ServerRecord:

@@ -35,7 +35,7 @@ class SnapshotEndpoints(Subject):
 
     async def save(self, request: Request) -> StreamedAnswer:
         """Saves a snapshot. With ``stale`` this needs no leader."""
-        saved = await self._backends.snapshots.save(self._options(request).consistency, self._other(request))
+        saved = await self._backends.snapshots.of(self._other(request)).save(self._options(request).consistency)
         headers = [
             CONTENT_TYPE,
             VARY,
@@ -50,7 +50,7 @@ class SnapshotEndpoints(Subject):
         agent."""
         assert request.stream is not None, "the route takes its body as a stream"
         other = self._other(request)
-        index = await self._backends.snapshots.restore(request.stream, other)
+        index = await self._backends.snapshots.of(other).restore(request.stream)
         if not other:
             await self._backends.writer.caught_up(index, timeout_s=CATCH_UP_S)
         return DONE

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
@@ -29,7 +28,6 @@ from rostra.gateway.reads.reads import LEVEL, contact_headers
 
 T = TypeVar("T")
 
-REQUEST_ID_BYTES: Final = 16
 NO_INDEX: Final = 1
 """The index of answers that do not block."""
 
@@ -56,18 +54,17 @@ class QueryEndpoints(Subject):
         ]  # fmt: skip
 
     async def create(self, request: Request) -> Answer:
-        query, request_id = query_from_body(request.body), secrets.token_bytes(REQUEST_ID_BYTES)
-        query_id, _ = await self._write(request, lambda client: client.create(query, request_id=request_id))
+        query = query_from_body(request.body)
+        query_id, _ = await self._write(request, lambda client: client.create(query))
         return self._json(request, {"ID": query_id})
 
     async def update(self, request: Request) -> Answer:
-        query, request_id = query_from_body(request.body or b"{}", request.tail), secrets.token_bytes(REQUEST_ID_BYTES)
-        await self._write(request, lambda client: client.update(query, request_id=request_id))
+        query = query_from_body(request.body or b"{}", request.tail)
+        await self._write(request, lambda client: client.update(query))
         return DONE
 
     async def delete(self, request: Request) -> Answer:
-        request_id = secrets.token_bytes(REQUEST_ID_BYTES)
-        await self._write(request, lambda client: client.delete(request.tail, request_id=request_id))
+        await self._write(request, lambda client: client.delete(request.tail))
         return DONE
 
     async def list(self, request: Request) -> Answer:
@@ -117,7 +114,7 @@ class QueryEndpoints(Subject):
     async def _write(self, request: Request, call: Callable[[QueryClient], Awaitable[T]]) -> T:
         """The result of a write. If the catalog refuses it, the status is 500, as in Consul."""
         try:
-            return await self._backends.queries.ask(call, self._other(request))
+            return await call(self._backends.queries.of(self._other(request)))
         except (BadRequest, Conflict, NotFound) as error:
             raise HttpError(500, str(error)) from error
 
@@ -125,7 +122,7 @@ class QueryEndpoints(Subject):
         """The result of a read. A blocking query takes one of the slots that all of them share."""
         with self._query_slots if options.wait_index else nullcontext():
             try:
-                return await self._backends.queries.ask(call, self._other(request))
+                return await call(self._backends.queries.of(self._other(request)))
             except NotFound:
                 raise _not_found() from None
             except RostraError as error:

@@ -298,7 +298,7 @@ async def test_a_defect_in_the_catalog_leaves_no_request_without_an_answer(world
     def fail(keys, consistency):
         raise RuntimeError("a defect")
 
-    monkeypatch.setattr(world.keys, "get_at_once", fail)
+    monkeypatch.setattr(world.keys, "find_at_once", fail)
     assert (await world.get("/v1/kv/a")).status == 500
 
 
