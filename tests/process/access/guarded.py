@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import uuid
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -41,13 +42,23 @@ class Token:
 class Guarded(Fleet):
     """Three servers, and a client agent for each policy of what happens without servers: ``extend-cache``, ``deny``, ``allow``."""
 
-    def __init__(self, folder: Path, block: int) -> None:
-        settings = folder / "acl.hcl"
-        settings.write_text(SETTINGS)
-        super().__init__(folder, AGENTS, block=block, flags=[f"-config-file={settings}"], token=ROOT)
+    def __init__(
+        self,
+        folder: Path,
+        block: int,
+        *,
+        form: str = AGENTS,
+        servers: int = 3,
+        datacenter: str = "dc1",
+        settings: str = SETTINGS,
+        down_policies: Sequence[str] = ("extend-cache", "deny", "allow"),
+    ) -> None:
+        file = folder / "acl.hcl"
+        file.write_text(settings)
+        super().__init__(folder, form, block=block, servers=servers, datacenter=datacenter, flags=[f"-config-file={file}"], token=ROOT)
         self.secrets = {ROOT, RECOVERY, AGENT, DNS, UNKNOWN}
         self._said_before = ""
-        for policy in ("extend-cache", "deny", "allow"):
+        for policy in down_policies:
             self.add_client(policy, f'-hcl=acl {{ down_policy = "{policy}" }}')
 
     def create(self, rules: str, secret: str = "", **more: Json) -> Token:

@@ -18,15 +18,20 @@ STOP_LIMIT_S = 30.0
 
 
 class Server:
-    """One of them. ``host`` is where it is now, or was last."""
+    """One of them, or a client agent. ``host`` is where it is now, or was last. ``token`` is for the requests of the test."""
 
-    def __init__(self, folder: Path, name: str, host: str, ports: Ports, flags: Sequence[str]) -> None:
+    def __init__(
+        self, folder: Path, name: str, host: str, ports: Ports, flags: Sequence[str], *, token: str = "", is_client: bool = False
+    ) -> None:
         self.name = name
         self.host = host
         self.ports = ports
         self._folder = folder
         self._flags = [*flags, f"-node={name}", f"-data-dir={folder / 'data'}", *FAST, "-retry-interval=1s", "-serf-wan-port=-1"]
+        if not is_client:
+            self._flags.append("-server")
         self.api = Api(f"{host}:{ports.http}")
+        self.api.act_for(token)
         self.process: Running | None = None
 
     @property
@@ -42,10 +47,12 @@ class Server:
         """Starts it, perhaps at another address; ``peers`` are those whom it is told of."""
         if host:
             self.api.close()
+            token = self.api.token
             self.host, self.api = host, Api(f"{host}:{self.ports.http}")
+            self.api.act_for(token)
         joined = [f"-retry-join={peer.host}:{peer.ports.serf_lan}" for peer in peers]
         at = [f"-bind={self.host}", f"-client={self.host}", *self.ports.flags("http", "dns", "grpc", "server", "serf_lan")]
-        self.process = Running(program or prepared_rostra(), self._folder, ["agent", "-server", *self._flags, *at, *joined])
+        self.process = Running(program or prepared_rostra(), self._folder, ["agent", *self._flags, *at, *joined])
 
     def stop(self) -> str:
         """As an operator does: SIGTERM, and its end. What it said."""

@@ -14,6 +14,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 
 import httpx
@@ -45,6 +46,7 @@ class Writers:
         self.handed_over = False
         """Whether the leader that was stopped handed over first."""
         self._addresses = [server.http for server in servers]
+        self._headers = {"X-Consul-Token": servers[0].api.token}
         self._stop = threading.Event()
         self._threads = [threading.Thread(target=self._run, args=(number,), daemon=True) for number in range(count)]
 
@@ -65,7 +67,8 @@ class Writers:
 
     def _run(self, number: int) -> None:
         turn = 0
-        with httpx.Client(timeout=WRITE_LIMIT_S, limits=httpx.Limits(keepalive_expiry=REUSED_S), **PLAIN) as client:
+        limits = httpx.Limits(keepalive_expiry=REUSED_S)
+        with httpx.Client(timeout=WRITE_LIMIT_S, limits=limits, headers=self._headers, **PLAIN) as client:
             while not self._stop.is_set():
                 turn += 1
                 self._write(client, f"w{number}-{turn}", turn)
@@ -91,33 +94,63 @@ class Writers:
         self.failed.append(f"{name}: no server took a connection")
 
 
+class Rolling:
+    """Three servers, whose programs are replaced one at a time. They have ``flags``, and are asked with ``token``."""
+
+    def __init__(self, folder: Path, flags: Sequence[str] = (), token: str = "") -> None:
+        self.ports = Ports.free(f"127.0.0.{FIRST_HOST}")
+        flags = ["-bootstrap-expect=3", *flags]
+        self.servers = [
+            Server(folder / f"s{number}", f"s{number}", f"127.0.0.{FIRST_HOST + number}", self.ports, flags, token=token)
+            for number in range(3)
+        ]
+
+    def start(self, program: Program) -> None:
+        for server in self.servers:
+            server.start(self._others(server), program)
+        for server in self.servers:
+            server.wait_until_serving()
+
+    def leader(self) -> Server:
+        name = eventually(lambda: agreed_leader(self.servers), SETTLED_S, "all name the same leader")
+        return next(server for server in self.servers if server.name == name)
+
+    def leader_last(self) -> list[Server]:
+        leader = self.leader()
+        return [*self._others(leader), leader]
+
+    def replace(self, server: Server, program: Program, load: Writers) -> None:
+        """Stops a server while writes go on, and returns when it serves with this program."""
+        load.wait_for_more(len(self.servers))
+        load.handed_over |= "leadership handed over" in server.stop()
+        server.start(self._others(server), program)
+        server.wait_until_serving()
+        self.leader()
+
+    def find_missing(self, load: Writers) -> None:
+        """Adds the acknowledged writes that a server does not have to the failed ones."""
+        for server in self.servers:
+            found = {node["Node"] for node in server.api.get("/v1/catalog/nodes").json()}
+            load.failed += [f"{name} was acknowledged, and is missing on {server.name}" for name in load.acknowledged if name not in found]
+
+    def close(self) -> None:
+        for server in self.servers:
+            server.kill()
+
+    def _others(self, server: Server) -> list[Server]:
+        return [each for each in self.servers if each is not server]
+
+
 def restart_all(folder: Path, old: Program, new: Program, *, writers: int = 3) -> Writers:
     """Starts three servers of ``old`` and replaces each by ``new``, the leader last, while ``writers`` write. Returns what they were told,
     ``failed`` being also acknowledged writes that are missing at the end."""
-    ports = Ports.free(f"127.0.0.{FIRST_HOST}")
-    servers = [
-        Server(folder / f"s{number}", f"s{number}", f"127.0.0.{FIRST_HOST + number}", ports, ["-bootstrap-expect=3"]) for number in range(3)
-    ]
-    try:
-        for server in servers:
-            server.start([each for each in servers if each is not server], old)
-        for server in servers:
-            server.wait_until_serving()
-        with Writers(servers, writers) as load:
-            first = eventually(lambda: agreed_leader(servers), SETTLED_S, "all name the same leader")
-            for server in sorted(servers, key=lambda each: each.name == first):
-                load.wait_for_more(writers)
-                load.handed_over |= "leadership handed over" in server.stop()
-                server.start([each for each in servers if each is not server], new)
-                server.wait_until_serving()
-                eventually(lambda: agreed_leader(servers), SETTLED_S, "all name the same leader")
-        for server in servers:
-            found = {node["Node"] for node in server.api.get("/v1/catalog/nodes").json()}
-            load.failed += [f"{name} was acknowledged, and is missing on {server.name}" for name in load.acknowledged if name not in found]
+    with closing(Rolling(folder)) as cluster:
+        cluster.start(old)
+        with Writers(cluster.servers, writers) as load:
+            for server in cluster.leader_last():
+                cluster.replace(server, new, load)
+        cluster.find_missing(load)
         return load
-    finally:
-        for server in servers:
-            server.kill()
 
 
 def main() -> int:

@@ -1,0 +1,5 @@
+from __future__ import annotations
+
+from ...tls.conftest import pki
+
+__all__ = ["pki"]

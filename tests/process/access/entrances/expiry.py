@@ -1,0 +1,161 @@
+"""Streams and blocking queries that are open while their rights end. Each must end, and show nothing that is written later."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
+from dataclasses import replace
+from typing import Final
+
+import grpc
+
+from ...harness.waiting import eventually
+from ..guarded import REFUSED, status
+from . import methods, records, routes
+from .calls import ENDLESS, GRPC_PORT, HTTP, REFUSAL, SERVER_PORT, Caller, Connection, Listener, Sample
+from .cluster import SOON_S, Cluster
+
+LIFE_S: Final = (3, 9, 27)
+"""A token that expires before all streams are open is replaced by one that lives longer."""
+LATER: Final = (b"afterwards", b"10.66.66.66")
+LATER_WRITES: Final = """
+PUT /v1/catalog/register {"Node":"afterwards","Address":"10.66.66.66","Service":{"Service":"medlar","Port":1,"Tags":["afterwards"]}}
+PUT /v1/kv/app/afterwards afterwards
+PUT /v1/event/fire/afterwards
+PUT /v1/acl/policy {"Name":"afterwards"}
+"""
+STREAMS: Final = (
+    "CatalogStreamService/Watch",
+    "KeyValueService/WatchKeys",
+    "AclReplicationService/WatchAclRecords",
+    "SessionService/Elect",
+    "EventService/WatchEvents",
+    "GossipService/WatchMembers",
+    "GossipService/WatchUserEvents",
+    "AgentService/StreamLogs",
+    methods.XDS,
+)
+
+
+class Reader:
+    """Reads a stream, or repeats a blocking query, until it ends or is refused."""
+
+    def __init__(self, listener: Listener, caller: Caller, sample: Sample) -> None:
+        self._connection, self._sample = Connection(listener, caller), sample
+        self.has_begun = threading.Event()
+        """Set when the first answer is there, or none will come."""
+        self.was_open = False
+
+    def __str__(self) -> str:
+        return f"{self._sample} at {self._connection.listener}"
+
+    def read(self) -> str:
+        """Returns what is wrong, or nothing."""
+        try:
+            with closing(self._connection), closing(self._answers()) as answers:
+                for answer in answers:
+                    if REFUSAL.search(answer):
+                        break
+                    self.was_open = True
+                    self.has_begun.set()
+                    if any(word in answer for word in LATER):
+                        return f"shows {answer[:200]!r}"
+        except grpc.RpcError as error:
+            self.was_open |= error.code() is grpc.StatusCode.UNIMPLEMENTED
+            return "does not end" if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED else ""
+        except TimeoutError:
+            return "does not end"
+        finally:
+            self.has_begun.set()
+        return ""
+
+    def _answers(self) -> Iterator[bytes]:
+        sample = self._sample
+        if not sample.line:
+            if sample.name.endswith("StreamLogs"):  # it sends nothing until something is logged
+                yield b""
+            yield from (str(message).encode() for message in self._connection.stream(replace(sample, until="")))
+        elif sample.name.endswith(ENDLESS):
+            with closing(self._connection.send(sample.line)) as connection, connection.getresponse() as response:
+                if response.status == 200:
+                    yield b""
+                    yield from (line for line in response if sample.name.endswith("watch"))
+        else:
+            yield from self._blocking_answers()
+
+    def _blocking_answers(self) -> Iterator[bytes]:
+        line, query = self._sample.line, ""
+        while True:
+            with closing(self._connection.send(line + query)) as connection, connection.getresponse() as response:
+                content = response.read()
+            assert response.status in (200, REFUSED), content
+            yield content
+            query = f"{'&' if '?' in line else '?'}index={response.headers['X-Consul-Index']}&wait=5m"
+
+
+def _lasting(listener: Listener) -> list[Sample]:
+    """One request of each route that can wait, or of each stream."""
+    if listener.kind != HTTP:
+        return [sample for sample in methods.SAMPLES if sample.name in STREAMS]
+    waits = [each for each in routes.SAMPLES if "index" in routes.ROUTES[each.name].parameters or each.name.endswith(ENDLESS)]
+    return list({each.name: each for each in reversed(waits) if not each.has_no_record and "self" not in each.line}.values())
+
+
+def outlive_token(cluster: Cluster) -> Caller:
+    """Returns the caller, whose management token has expired. The API makes no token for less than a minute, so it is proposed."""
+    listeners = [
+        *cluster.at(HTTP, GRPC_PORT, node="extend-cache"),
+        *cluster.at(HTTP, GRPC_PORT, SERVER_PORT, node=cluster.servers[-1].node),
+    ]
+    for life_s in LIFE_S:
+        caller = cluster.caller("an expired token", records.new_id())
+        readers = [Reader(listener, caller, sample) for listener in listeners for sample in _lasting(listener)]
+        command = methods.new_token(caller.secret, expiration_time_ns=time.time_ns() + life_s * 10**9)
+        index = cluster.inside(cluster.leader(), methods.proposal(command)).results.results[0].index
+        assert index
+        with _reading(readers):
+            for node in cluster.nodes.values():
+                eventually(lambda node=node, caller=caller: status(node, caller.secret, "/v1/agent/self") == REFUSED, 60, "it expires")
+            # Subscriptions of CatalogStreamService end with the entry that removes the token, not by the clock.
+            eventually(lambda index=index: "expire_tokens { }" in cluster.entries_after(index), SOON_S, "the leader removes it")
+            were_open = all(reader.was_open for reader in readers)
+            _write_later(cluster, is_last=were_open)
+        if were_open:
+            return caller
+    raise AssertionError(f"never open: {[str(reader) for reader in readers if not reader.was_open]}")
+
+
+@contextmanager
+def streams_of_the_agent(cluster: Cluster, node: str, caller: Caller) -> Iterator[None]:
+    """Opens the streams that an agent serves by itself. The block ends the rights of the caller."""
+    own = ("GET /v1/agent/monitor", *methods.OF_THE_NODE)
+    listeners = cluster.at(HTTP, GRPC_PORT, node=node)
+    readers = [Reader(listener, caller, sample) for listener in listeners for sample in _lasting(listener) if sample.name.startswith(own)]
+    with _reading(readers):
+        assert [str(reader) for reader in readers if not reader.was_open] == []
+        yield
+        _write_later(cluster, is_last=True)
+
+
+@contextmanager
+def _reading(readers: Sequence[Reader]) -> Iterator[None]:
+    """Begins when all have begun, and ends when all have ended. Fails with what is wrong."""
+    with ThreadPoolExecutor(len(readers)) as pool:
+        problems = [pool.submit(reader.read) for reader in readers]
+        assert all(reader.has_begun.wait(SOON_S) for reader in readers)
+        yield
+    wrong = [f"{reader}: {problem.result()}" for reader, problem in zip(readers, problems, strict=True) if problem.result()]
+    assert not wrong, "\n" + "\n".join(wrong)
+
+
+def _write_later(cluster: Cluster, *, is_last: bool) -> None:
+    """Gives each stream something to send. Before another attempt, this has other names."""
+    name = "afterwards" if is_last else records.new_id()
+    for line in LATER_WRITES.strip().split("\n"):
+        records.must(cluster.up[0].api, line.replace("afterwards", name).replace("10.66.66.66", "10.66.66.66" if is_last else "10.6.6.6"))
+    for node in cluster.nodes.values():
+        cluster.inside(node, methods.sample("GossipService/SetTags", {"set": {"tag": name}}), "gossip")
+        records.must(node.api, "PUT /v1/agent/reload")  # each process logs it

@@ -1,0 +1,113 @@
+"""Sends all requests, and finds the answers that a caller without rights must not get."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
+from typing import Final
+
+from . import methods, routes
+from .calls import GRPC_PORT, HTTP, Answer, Caller, Connection, Listener, Outcome, Sample, filled
+from .expected import FILTERED, LACKING_RIGHT, MAY_NAME, OPEN_TO_AGENTS, OPEN_WITHOUT_TLS, PUBLIC
+from .records import HIDDEN
+
+THREADS: Final = 8
+LOGINS: Final = ("POST /v1/acl/login", "AclService/LoginAcl")
+"""Their credentials are wrong, so no token makes them succeed."""
+ADMITTED: Final = (b"a client is not in the WAN pool", b"it did not answer in time")
+"""Errors after the rights were checked: of a client agent, and of the keyring on a busy machine."""
+BETWEEN_ROLES: Final = ("RaftService/", "ConsensusService/", "GossipService/")
+MEMBERS: Final = (b"dc1-s", b"dc2-s", b"extend-cache", b"async-cache")
+"""Parts of the names of agents."""
+
+COUNTS: Final = {"GET /v1/console/history": (b'"passing":1',), "ConsoleService/GetServiceHistory": (b"passing: 1",)}
+"""These answers have no names, only numbers of instances."""
+
+Judge = Callable[[Connection, Sample, Answer], str]
+"""Returns what is wrong with an answer, or nothing."""
+
+
+def shown(connection: Connection, sample: Sample, answer: Answer) -> list[bytes]:
+    """The hidden words that the answer has, and the request has not. A refusal may name the agent that was asked."""
+    asked = str(filled([sample.line, *sample.messages], connection.words)).encode() + connection.caller.secret.encode()
+    asked += routes.DNS_QUESTION if "dns-query" in sample.name else b""
+    names_members = sample.name in PUBLIC or answer.outcome is not Outcome.ANSWERED
+    words = HIDDEN if names_members else (*HIDDEN, *MEMBERS)
+    content = LACKING_RIGHT.sub(b"", answer.content)
+    if sample.name in MAY_NAME:
+        content = MAY_NAME[sample.name].sub(b"", content)
+    return [word for word in (*words, *COUNTS.get(sample.name, ())) if word in content and (word in MEMBERS or word not in asked)]
+
+
+def may_be_answered(sample: Sample) -> bool:
+    return sample.is_filtered or sample.has_no_record or sample.name in FILTERED or sample.name in PUBLIC
+
+
+def only_reads(sample: Sample) -> bool:
+    return not sample.is_disruptive and (sample.name.startswith("GET ") or sample.name in FILTERED or sample.name in PUBLIC)
+
+
+def without_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
+    if words := shown(connection, sample, answer):
+        return f"shows {words}"
+    if connection.listener.demands_certificate and connection.caller.certificate is None:
+        return "" if answer.outcome is Outcome.UNAVAILABLE else "gets in without a certificate"
+    if answer.outcome is Outcome.UNAVAILABLE:
+        return "is not answered"
+    return "" if answer.outcome in (Outcome.REFUSED, Outcome.NOT_OFFERED) or may_be_answered(sample) else "is not refused"
+
+
+def with_rights(connection: Connection, sample: Sample, answer: Answer) -> str:
+    """The control: the request is well formed, its record exists, and a filter that is missing would show."""
+    if answer.outcome is Outcome.NOT_OFFERED:
+        is_promised = connection.listener.kind == GRPC_PORT and not sample.name.startswith(BETWEEN_ROLES)
+        return "is not offered" if is_promised else ""
+    if sample.name in LOGINS or any(words in answer.content for words in ADMITTED):
+        return ""
+    if sample.has_no_record:
+        return "is refused" if answer.outcome is Outcome.REFUSED else ""
+    if answer.outcome is not Outcome.ANSWERED:
+        return "fails"
+    return "shows nothing" if sample.name in FILTERED and not shown(connection, sample, answer) else ""
+
+
+def sweep(
+    listeners: Iterable[Listener],
+    callers: Sequence[Caller],
+    judge: Judge = without_rights,
+    *,
+    only: Callable[[Sample], bool] = lambda sample: True,
+    datacenter: str = "",
+    threads: int = THREADS,
+    limit_s: float = 0.0,
+) -> None:
+    """Sends each request to each listener for each caller. Fails with all wrong answers. What would disrupt the cluster is sent only if
+    all other answers are right."""
+    with ExitStack() as stack:
+        connections = [
+            stack.enter_context(closing(Connection(each, caller, datacenter, limit_s))) for each in listeners for caller in callers
+        ]
+        calls = [(each, sample) for each in connections for sample in _samples_for(each, judge) if only(sample)]
+        assert calls
+        pool = stack.enter_context(ThreadPoolExecutor(threads))
+        for is_disruptive in (False, True):
+            part = [call for call in calls if call[1].is_disruptive == is_disruptive]
+            wrong: defaultdict[str, list[str]] = defaultdict(list)
+            for (connection, sample), answer in zip(part, pool.map(lambda call: call[0].ask(call[1]), part), strict=True):
+                if problem := judge(connection, sample, answer):
+                    wrong[f"{sample}\n  {problem}"].append(f"{connection}: {answer}")
+            text = [f"{what}, {len(places)} times, as at {places[0]}" for what, places in wrong.items()]
+            assert not text, "\n" + "\n".join(text)
+
+
+def _samples_for(connection: Connection, judge: Judge) -> Sequence[Sample]:
+    listener = connection.listener
+    samples = routes.SAMPLES if listener.kind == HTTP else methods.SAMPLES
+    if judge is with_rights:
+        return samples
+    if listener.demands_certificate and connection.caller.certificate is None:  # no request gets past the handshake
+        return [sample for sample in samples if sample.name in PUBLIC]
+    exceptions = (OPEN_WITHOUT_TLS if listener.authority is None else OPEN_TO_AGENTS).get(listener.kind, ())
+    return [sample for sample in samples if not sample.name.startswith(exceptions)]
