@@ -81,7 +81,7 @@ class AccessControl:
         self._reports = settings is not None and settings.report_only
         self._denies_by_default = settings is not None and settings.denies_by_default
         self._grants = Grants(datacenter, Level.DENY if self._denies_by_default else Level.WRITE, log.warning)
-        self._clock_ns = clock_ns
+        self.clock_ns = clock_ns
         self._callers: dict[str, tuple[Caller, int]] = {}
         """The caller and the expiration time of each token that was used since the last change."""
         self._as_of: tuple[CatalogState, int] | None = None
@@ -122,7 +122,7 @@ class AccessControl:
             self._callers.clear()
             self._as_of = as_of
         known = self._callers.get(secret)
-        if known is not None and (not known[1] or self._clock_ns() < known[1]):
+        if known is not None and (not known[1] or self.clock_ns() < known[1]):
             return known[0]
         resolved = self._resolve(secret)
         caller = None if resolved is None else self._caller_of(resolved)
@@ -135,7 +135,7 @@ class AccessControl:
     def grants_now(self, secret_digest: bytes) -> TokenGrants | None:
         """What the token with this digest may do. None if it is unknown or has expired. Raises ``NotReady`` if one of its policies is long
         and was not read yet: await ``prepare``."""
-        resolved = resolve_digest(self._state().store.access, secret_digest, self._clock_ns())
+        resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is None and self._reports:
             resolved = self._stranger()
         if resolved is None:
@@ -156,7 +156,7 @@ class AccessControl:
 
     async def prepare(self, secret_digest: bytes) -> None:
         """Reads the policies of the token with this digest."""
-        resolved = resolve_digest(self._state().store.access, secret_digest, self._clock_ns())
+        resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is not None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
 
@@ -170,7 +170,7 @@ class AccessControl:
         return ResolvedToken(Token(ANONYMOUS_TOKEN), (), ())
 
     def _resolve(self, secret: str) -> ResolvedToken | None:
-        return resolve(self._state().store.access, secret, self._clock_ns())
+        return resolve(self._state().store.access, secret, self.clock_ns())
 
     def _caller_of(self, resolved: ResolvedToken) -> Caller | None:
         permissions = self._grants.permissions(resolved.token, resolved.policies, resolved.roles)

@@ -21,6 +21,12 @@ class TokenPublisher(Publisher):
     """The topic of one token. ``depends_on`` are the IDs of the policies and roles that it links to."""
 
     depends_on: frozenset[str] = frozenset()
+    expiry: asyncio.TimerHandle | None = None
+    """Renews the topic when the token expires. The leader removes its record later, or not at all without a quorum."""
+
+    def cancel_expiry(self) -> None:
+        if self.expiry is not None:
+            self.expiry.cancel()
 
 
 class TokenTopics:
@@ -54,6 +60,7 @@ class TokenTopics:
             if publisher.watched:
                 self._idle_since.pop(name, None)
             elif now - self._idle_since.setdefault(name, now) >= KEEP_S:
+                publisher.cancel_expiry()
                 del self._publishers[name], self._idle_since[name]
 
     def _renew(self, publisher: TokenPublisher, index: int, *, is_new: bool = False) -> None:
@@ -66,6 +73,10 @@ class TokenTopics:
             task.add_done_callback(self._preparing.discard)
             return
         publisher.depends_on = _links(grants)
+        publisher.cancel_expiry()
+        if grants is not None and grants.token.expiration_time_ns:
+            left_s = (grants.token.expiration_time_ns - self._access.clock_ns()) / 1e9
+            publisher.expiry = asyncio.get_running_loop().call_later(left_s, self._renew, publisher, 0)
         if is_new or index <= publisher.index:
             publisher.reset(self._index(), () if grants is None else [Entry("", index, grants)])
         else:
