@@ -11,13 +11,14 @@ from unittest.mock import MagicMock
 import dns.message
 
 from rostra.gateway.routes import build_table
+from rostra.gateway.settings import GatewaySettings
 
 from ....interop.access.agents import GOSSIP_KEY
 from ....interop.gateway.test_rights_against_consul import LAST, REQUESTS
 from .calls import Sample, filled
 from .records import METHOD_CONFIG, OTHER_KEY, new_id
 
-TABLE: Final = build_table(MagicMock())
+TABLE: Final = build_table(MagicMock(), GatewaySettings())[0]
 ROUTES: Final = {f"{route.method} {route.path}": route for route in TABLE.routes}
 DNS_QUESTION: Final = dns.message.make_query("medlar.service.consul", "SRV", id=0).to_wire()
 
