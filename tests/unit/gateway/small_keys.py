@@ -17,18 +17,14 @@ from rostra.errors import NoLeader, NoPath, NotFound
 
 
 class SmallKeys:
-    """``near``: the catalog is in this process. ``asked`` are the keys of each request. ``most`` is how many a request returns."""
+    """``asked`` are the keys of each request. ``most`` is how many a request returns."""
 
     def __init__(self, hub: Any) -> None:
         self.hub = hub
-        self.near = True
         self.most = 1024
         self.asked: list[tuple[bytes, ...]] = []
         self.datacenters = {""}
         """Those that have these keys."""
-
-    def find_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
-        return self._get(keys) if self.near and (self.hub.leader or consistency is Consistency.STALE) else None
 
     async def find(self, keys: Sequence[bytes], consistency: Consistency, datacenter: str = "") -> FoundKeys:
         self._check(consistency, datacenter)

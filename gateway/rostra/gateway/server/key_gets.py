@@ -132,20 +132,7 @@ class KeyBatch:
         self._filling.append(cycle)
 
     def _close(self) -> None:
-        waiting: Waiting = {}
-        try:
-            if not (waiting := self._take()):
-                return
-            keys = first_keys(waiting)
-            with acting_for(_secret(waiting)):
-                found = self._keys.find_at_once(keys, self._consistency)
-        except Exception as error:  # nobody else would answer these requests
-            for cycle in _all(waiting or self._take()):
-                cycle.fail(error)
-            return
-        if found is not None:
-            _answer(waiting, keys, found)
-        if waiting:
+        if waiting := self._take():
             self._is_asking = True
             self._spawn(self._ask(waiting))
 

@@ -44,10 +44,6 @@ class ServerChoice:
 
     hold_s: float = HOLD_S
 
-    def channel_now(self) -> aio.Channel | None:
-        """The channel that the next request would take; None if it would have to wait for one."""
-        raise NotImplementedError
-
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Returns the result of the first attempt that succeeds."""
         raise NotImplementedError
@@ -59,9 +55,6 @@ class ServerChoice:
 class _OneServer(ServerChoice):
     def __init__(self, channel: aio.Channel) -> None:
         self._channel = channel
-
-    def channel_now(self) -> aio.Channel:
-        return self._channel
 
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         return await attempt(self._channel, self.hold_s)

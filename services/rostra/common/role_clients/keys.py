@@ -43,18 +43,6 @@ class KeyValueClient(ServerClient):
         """``get`` as domain values. Raises ``PermissionDenied`` if the token lost a right that it had when the request was checked."""
         return _found(await self.get(keys, consistency))
 
-    def get_at_once(self, keys: Sequence[bytes], consistency: Consistency = Consistency.DEFAULT) -> keys_pb2.GetKeysResponse | None:
-        """``get`` in this datacenter without a turn of the event loop. None if the catalog is in another process, would have to wait, or
-        refuses."""
-        channel = self._servers.channel_now()
-        at_once = None if channel is None else getattr(self._method(channel, "GetKeys"), "at_once", None)
-        return None if at_once is None else at_once(keys_pb2.GetKeysRequest(consistency=_level(consistency), keys=keys))
-
-    def find_at_once(self, keys: Sequence[bytes], consistency: Consistency) -> FoundKeys | None:
-        """``get_at_once`` as domain values. None also if a key is refused: ``find`` raises the refusal."""
-        answer = self.get_at_once(keys, consistency)
-        return None if answer is None or any(result.refusal for result in answer.results) else _found(answer)
-
     async def list(
         self,
         prefix: bytes,

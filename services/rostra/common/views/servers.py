@@ -59,11 +59,7 @@ class Servers(ServerChoice):
 
     def is_known(self) -> bool:
         """Whether the views have a catalog."""
-        return self.channel_now() is not None
-
-    def channel_now(self) -> aio.Channel | None:
-        wanted = self.address
-        return next((each.channel for each in self._catalogs.candidates() if each.address == wanted), None)
+        return self._channel_now() is not None
 
     async def channel(self) -> aio.Channel:
         """Waits for a catalog, as every write does, because an agent that has just started has none yet."""
@@ -133,8 +129,12 @@ class Servers(ServerChoice):
             async with asyncio.timeout_at(end):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
 
+    def _channel_now(self) -> aio.Channel | None:
+        wanted = self.address
+        return next((each.channel for each in self._catalogs.candidates() if each.address == wanted), None)
+
     async def _channel_by(self, end: float) -> aio.Channel:
-        while (found := self.channel_now()) is None:
+        while (found := self._channel_now()) is None:
             if asyncio.get_running_loop().time() >= end:
                 raise self._views.no_leader_error()
             await asyncio.sleep(POLL_S)

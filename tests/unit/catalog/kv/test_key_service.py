@@ -43,11 +43,7 @@ async def test_a_key_that_is_read_again_and_again_shows_what_is_true(world: Worl
     for number in range(3):
         written = await world.keys.write(put(b"k", b"%d" % number))
         for _ in range(3):
-            ((found,), (near,)) = (
-                (await world.keys.get([b"k"])).results,
-                (world.keys.get_at_once([b"k"]) or await world.keys.get([b"k"])).results,
-            )
-            assert found == near
+            (found,) = (await world.keys.get([b"k"])).results
             assert (found.record.value, found.index) == (b"%d" % number, written.index)
     await world.keys.write(put(b"k", verb=KeyVerb.DELETE))
     assert not (await world.keys.get([b"k"])).results[0].HasField("record")
@@ -108,26 +104,13 @@ async def test_a_transaction_takes_effect_whole_or_not_at_all(world: World) -> N
     assert read_index >= index
 
 
-async def test_within_the_process_a_key_is_read_without_a_turn_of_the_loop(near: World) -> None:
-    near.consensus.knows_at_once = True
+async def test_an_answer_with_several_keys_is_bounded(near: World) -> None:
     await near.keys.write(put(b"k"))
-    answer = near.keys.get_at_once([b"k"])
-    assert answer is not None
-    assert answer.results[0].record.value == b"v"
-
-
-async def test_a_read_without_a_turn_of_the_loop_is_fresh_and_bounded(near: World) -> None:
-    await near.keys.write(put(b"k"))
-    assert near.keys.get_at_once([b"k"], Consistency.DEFAULT) is None, "the leader has to be asked"
-    near.consensus.knows_at_once = True
-    found = near.keys.get_at_once([b"k", b"none"], Consistency.DEFAULT)
-    assert found is not None
-    assert [each.HasField("record") for each in found.results] == [True, False]
+    found = await near.keys.find([b"k", b"none"], Consistency.DEFAULT)
+    assert [each.record is not None for each in found.keys] == [True, False]
     for number in range(8):
         await near.keys.write(put(b"%d" % number, bytes(500_000)))
-    some = near.keys.get_at_once([b"%d" % number for number in range(8)], Consistency.DEFAULT)
-    assert some is not None
-    assert len(some.results) == 5
+    assert len((await near.keys.get([b"%d" % number for number in range(8)])).results) == 5
 
 
 async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:

@@ -76,8 +76,6 @@ async def test_a_kept_answer_is_only_for_those_who_may_read_the_key(world: World
     world.consensus.knows_at_once = True
     with acting_for(await token(world, APP)):
         assert (await world.keys.get([b"app/x"])).results[0].record.value == b"value"
-        assert world.keys.get_at_once([b"app/x"]) is not None
-    assert world.keys.get_at_once([b"app/x"]) is None
     with pytest.raises(PermissionDenied, match=r"lacks permission 'key:read' on \"app/x\""):
         await world.keys.get([b"app/x"])
     with pytest.raises(PermissionDenied):
@@ -86,15 +84,13 @@ async def test_a_kept_answer_is_only_for_those_who_may_read_the_key(world: World
 
 async def test_the_gateway_of_the_process_gets_only_keys_that_the_token_may_read(world: World) -> None:
     world.consensus.knows_at_once = True
-    near = world.keys
     with acting_for(await token(world, APP)):
-        found = near.get_at_once([b"app/x"], Consistency.DEFAULT)
-        assert found is not None
-        assert [each.record.value for each in found.results] == [b"value"]
-        assert [bool(each.refusal) for each in near.get_at_once([b"app/x", b"other"]).results] == [False, True]
-    assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
-    with acting_for("unknown"):
-        assert near.get_at_once([b"app/x"], Consistency.DEFAULT) is None
+        assert [each.record.value for each in (await world.keys.find([b"app/x"], Consistency.DEFAULT)).keys] == [b"value"]
+        with pytest.raises(PermissionDenied):
+            await world.keys.find([b"app/x", b"other"], Consistency.DEFAULT)
+    for secret in ("", "unknown"):
+        with acting_for(secret), pytest.raises(PermissionDenied):
+            await world.keys.find([b"app/x"], Consistency.DEFAULT)
 
 
 async def test_of_several_keys_each_is_refused_for_itself(world: World) -> None:

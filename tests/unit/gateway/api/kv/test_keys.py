@@ -269,14 +269,13 @@ async def test_deleting_a_prefix_leaves_the_others(world: World) -> None:
 
 async def test_requests_of_one_turn_ask_once(world: World) -> None:
     fill(world, "a", "b")
-    for world.keys.near in (True, False):
-        connections = [await world.connect() for _ in range(6)]
-        world.keys.asked.clear()
-        for number, connection in enumerate(connections):
-            connection.send("GET", f"/v1/kv/{'ab'[number % 2]}")
-        answers = await asyncio.gather(*(connection.receive() for connection in connections))
-        assert [each.json[0]["Key"] for each in answers] == list("ababab")
-        assert sum(map(len, world.keys.asked)) <= 4, "not once for each request"
+    connections = [await world.connect() for _ in range(6)]
+    world.keys.asked.clear()
+    for number, connection in enumerate(connections):
+        connection.send("GET", f"/v1/kv/{'ab'[number % 2]}")
+    answers = await asyncio.gather(*(connection.receive() for connection in connections))
+    assert [each.json[0]["Key"] for each in answers] == list("ababab")
+    assert sum(map(len, world.keys.asked)) <= 4, "not once for each request"
 
 
 async def test_a_kept_response_is_not_sent_after_a_change_or_without_a_leader(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -298,21 +297,20 @@ async def test_a_defect_in_the_catalog_leaves_no_request_without_an_answer(world
     def fail(keys, consistency):
         raise RuntimeError("a defect")
 
-    monkeypatch.setattr(world.keys, "find_at_once", fail)
+    monkeypatch.setattr(world.keys, "find", fail)
     assert (await world.get("/v1/kv/a")).status == 500
 
 
 async def test_a_catalog_may_answer_a_part_of_the_keys(world: World) -> None:
     fill(world, *"abcdef")
     world.keys.most = 2
-    for world.keys.near in (True, False):
-        connection = await world.connect()
-        connection.writer.write(b"".join(f"GET /v1/kv/{name}?raw HTTP/1.1\r\nHost: x\r\n\r\n".encode() for name in "abcdef"))
-        others = [await world.connect() for _ in "abcdef"]
-        for name, other in zip("abcdef", others, strict=True):
-            other.send("GET", f"/v1/kv/{name}?raw")
-        assert [(await connection.receive()).text for _ in "abcdef"] == list("abcdef")
-        assert [(await other.receive()).text for other in others] == list("abcdef")
+    connection = await world.connect()
+    connection.writer.write(b"".join(f"GET /v1/kv/{name}?raw HTTP/1.1\r\nHost: x\r\n\r\n".encode() for name in "abcdef"))
+    others = [await world.connect() for _ in "abcdef"]
+    for name, other in zip("abcdef", others, strict=True):
+        other.send("GET", f"/v1/kv/{name}?raw")
+    assert [(await connection.receive()).text for _ in "abcdef"] == list("abcdef")
+    assert [(await other.receive()).text for other in others] == list("abcdef")
 
 
 async def test_a_known_request_shows_what_is_true_now(world: World) -> None:
@@ -326,10 +324,9 @@ async def test_a_known_request_shows_what_is_true_now(world: World) -> None:
     assert world.answered_from("memo") >= 4
 
 
-@pytest.mark.parametrize("near", [True, False])
-async def test_without_a_leader_only_stale_reads_are_answered(world: World, near: bool) -> None:
+async def test_without_a_leader_only_stale_reads_are_answered(world: World) -> None:
     fill(world, "a")
-    world.keys.near, world.hub.leader = near, False
+    world.hub.leader = False
     stale = await world.get("/v1/kv/a?stale")
     assert (stale.status, stale.headers["x-consul-knownleader"]) == (200, "false")
     for target in ("/v1/kv/a", "/v1/kv/a?consistent", "/v1/kv/a?recurse", "/v1/kv/a?index=5"):
