@@ -142,7 +142,7 @@ class CatalogRole:
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
-        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect)
+        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect, self._settings.hold_s)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
@@ -177,7 +177,7 @@ class CatalogRole:
             reads=self.reads,
             writes=self.writes,
             leadership=self.leadership,
-            leader=LeaderChannel(self._identity, self.leadership, self._connect),
+            leader=LeaderChannel(self._identity, self.leadership, self._connect, self._settings.hold_s),
             datacenters=DatacenterRouter(self._identity, self._gossip, self._connect, self._rng),
         )
         self.near_writer: CatalogWriter = NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else self.writes

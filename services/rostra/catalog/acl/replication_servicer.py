@@ -81,7 +81,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
             answer: acl_replication_pb2.GetAclReplicationResponse = await answer_of(stub.GetAclReplication(request, timeout=HOLD_S))
             return answer
 
-        return await self._leader.ask(here, there, timeout_s(request.header) or HOLD_S)
+        return await self._leader.ask(here, there, timeout_s(request.header))
 
     @property
     def _index(self) -> int:

@@ -265,7 +265,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has made
             return await answer(is_repeated=True)
-        return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header) or HOLD_S)
+        return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header))
 
     def _writer(self, new_id: uuid.UUID) -> AccessWriter:
         return AccessWriter(self._tables, self._clock_ns(), lambda: str(new_id), lambda: str(uuid.uuid4()))

@@ -21,7 +21,8 @@ T = TypeVar("T")
 class LeaderChannel:
     """Makes the channel to the present leader, and keeps it until another server leads."""
 
-    def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectElsewhere) -> None:
+    def __init__(self, identity: Identity, leadership: LeadershipWatch, connect: ConnectElsewhere, hold_s: float) -> None:
+        self._hold_s = hold_s
         self._datacenter = identity.datacenter
         self._leadership = leadership
         self._connect = connect
@@ -42,10 +43,12 @@ class LeaderChannel:
             self._leader = (address, self._connect(address, self._datacenter))
         return self._leader[1]
 
-    async def ask(self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], patience_s: float) -> T:
+    async def ask(
+        self, here: Callable[[], Awaitable[T]], there: Callable[[aio.Channel], Awaitable[T]], timeout_s: float | None = None
+    ) -> T:
         """Calls ``here`` if this server leads, else ``there``. During an election, or if the leader does not answer in time, tries again
-        for ``patience_s``. The request must have the same effect if it is repeated."""
-        until = asyncio.get_running_loop().time() + patience_s
+        for ``timeout_s`` (default and maximum: the hold time). The request must have the same effect if it is repeated."""
+        until = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else min(timeout_s, self._hold_s))
         while True:
             try:
                 return await here() if self.is_here else await there(await self.get())

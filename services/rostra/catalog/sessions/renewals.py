@@ -12,7 +12,6 @@ from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.rpc.caller import TOKEN, acting_for
-from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import NotFound, RostraError
 
 GATHER_S: Final = 0.05
@@ -69,7 +68,7 @@ class SessionRenewals:
 
         with acting_for(token):
             try:
-                ended = await self._leader.ask(here, there, HOLD_S)
+                ended = await self._leader.ask(here, there)
             except RostraError as error:
                 for renewal in renewals.values():
                     _fail(renewal, error)

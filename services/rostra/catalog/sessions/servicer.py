@@ -30,7 +30,6 @@ from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
-from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
@@ -66,7 +65,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
         await self._writes.check(DestroySession(request.id), request.header)  # the same right
-        session, ends_in_s = await self._renew(request.id, _patience_s(request.header))
+        session, ends_in_s = await self._renew(request.id, timeout_s(request.header))
         ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
         return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
 
@@ -80,7 +79,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew_all(request.ids, RENEW_S)
 
-        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, _patience_s(request.header))
+        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, timeout_s(request.header))
         return sessions_pb2.RenewSessionsResponse(ended=sorted(ended))
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
@@ -189,7 +188,7 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
             session = Session("", "", f"election of {request.key.decode(errors='replace')}")
         return session if session.ttl else replace(session, ttl=ELECTION_TTL)
 
-    async def _renew(self, session_id: str, patience_s: float) -> tuple[Session, float | None]:
+    async def _renew(self, session_id: str, patience_s: float | None) -> tuple[Session, float | None]:
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew(session_id, RENEW_S)
 
@@ -199,11 +198,6 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
         """Renews the session of a candidate. Afterwards the state here shows whether it still holds the lock."""
         await self._renew(session_id, 0.0)
         await self._reads.wait(Consistency.DEFAULT)
-
-
-def _patience_s(header: common_pb2.RequestHeader) -> float:
-    """How long a renewal looks for the leader. The last attempt then ends before an agent gives the call up."""
-    return min(timeout_s(header) or HOLD_S, HOLD_S)
 
 
 def _elect(channel: aio.Channel) -> Any:

@@ -15,9 +15,9 @@ from rostra.errors import NoLeader, NotReady, Timeout
 from ..fake_consensus_servicer import IDENTITY
 
 
-def channel_to(leadership: Leadership) -> tuple[LeaderChannel, SimpleNamespace]:
+def channel_to(leadership: Leadership, hold_s: float = 60.0) -> tuple[LeaderChannel, SimpleNamespace]:
     watch = SimpleNamespace(current=leadership)
-    return LeaderChannel(IDENTITY, watch, lambda address, datacenter: InProcessChannel(Handlers())), watch
+    return LeaderChannel(IDENTITY, watch, lambda address, datacenter: InProcessChannel(Handlers()), hold_s), watch
 
 
 async def here() -> str:
@@ -50,3 +50,16 @@ async def test_a_leader_that_is_not_ready_is_no_missing_leader(leadership: Leade
 
     with pytest.raises(NoLeader, match=f"^{text}$"):
         await channel_to(leadership)[0].ask(here, there, 0.0)
+
+
+@pytest.mark.parametrize("timeout_s", [None, 1000.0])
+async def test_a_request_waits_no_longer_than_the_hold_time(timeout_s: float | None) -> None:
+    attempts = []
+
+    async def there(channel: object) -> str:
+        attempts.append(channel)
+        raise NotReady("starting")
+
+    with pytest.raises(NoLeader):
+        await channel_to(Leadership(leader="s1", leader_address="s1:8300"), hold_s=0.0)[0].ask(here, there, timeout_s)
+    assert len(attempts) == 1

@@ -23,7 +23,7 @@ class Leader:
         self.ended: set[str] = set()
         self.error: Exception | None = None
 
-    async def ask(self, here: Callable[[], Awaitable[set[str]]], there: Any, patience_s: float) -> set[str]:
+    async def ask(self, here: Callable[[], Awaitable[set[str]]], there: Any) -> set[str]:
         return await here()
 
     async def renew_all(self, session_ids: list[str]) -> set[str]:
