@@ -17,7 +17,6 @@ from rostra.catalog.serving.audit_file import AuditSettings
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
 from rostra.common.role_clients import streams
 from rostra.common.role_clients.access import AccessClient
-from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.console import ConsoleClient
@@ -32,6 +31,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
+from tests.unit.catalog.listing_client import ListingClient
 
 from .fake_consensus_servicer import IDENTITY, FakeConsensus
 from .fake_gossip_servicer import FakeGossip
@@ -52,7 +52,7 @@ class World:
         self.handlers.add(add_GossipServiceServicer_to_server, self.gossip)
         self.role: CatalogRole
         self.channel: aio.Channel
-        self.client: CatalogClient
+        self.client: ListingClient
         self.keys: KeyValueClient
         self.sessions: SessionClient
         self.console: ConsoleClient
@@ -70,7 +70,7 @@ class World:
         self.role.add_servicers(self.handlers)
         self.access = AccessClient(channel)
         self.channel = channel
-        self.client = CatalogClient(channel)
+        self.client = ListingClient(channel)
         self.keys = KeyValueClient(channel)
         self.sessions = SessionClient(channel)
         self.console = ConsoleClient(channel)

@@ -18,7 +18,6 @@ from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
 from rostra.common.role_clients.agent import AgentClient
-from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
@@ -44,6 +43,7 @@ from rostra.v1 import (
     event_pb2_grpc,
     gossip_pb2_grpc,
 )
+from tests.unit.catalog.listing_client import ListingClient
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 
@@ -95,7 +95,7 @@ class World:
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
         self.local_role = LocalRole(node, [consul_service(8300)], LocalSettings(), self.hub, self.hub, self.control, self.gossip, rng)
         self.dns_role = DnsRole(self.hub, DnsSettings(port=0))
-        self.catalog = CatalogClient(channel)
+        self.catalog = ListingClient(channel)
         self.agent = AgentClient(channel)
         self.events = EventClient(channel)
         self.dns = DnsClient(channel)

@@ -12,7 +12,6 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import connect
@@ -21,6 +20,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc
 from rostra.errors import Unavailable
 from rostra.v1 import dns_pb2
+from tests.unit.catalog.listing_client import ListingClient
 
 GARBAGE = b"\xff\xff\xff"
 
@@ -79,7 +79,7 @@ async def test_an_answer_that_cannot_be_read_is_unavailable(tmp_path: Path) -> N
         with pytest.raises(Unavailable, match="cannot be read"):
             await DnsClient(channel).query(b"")
         with pytest.raises(Unavailable, match="cannot be read"):
-            await CatalogClient(channel).list_nodes()
+            await ListingClient(channel).list_nodes()
         with pytest.raises(Unavailable, match="cannot be read"):
             await anext(aiter(GossipClient(channel).watch_members()))
 

@@ -11,7 +11,6 @@ from pathlib import Path
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.identity import Identity
-from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.channels import PlainConnector
@@ -20,6 +19,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.v1 import consensus_pb2_grpc
+from tests.unit.catalog.listing_client import ListingClient
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 THRESHOLD, TRAILING = 20, 5
@@ -37,7 +37,7 @@ class Node1:
         )
         self.consensus = ConsensusRole(IDENTITY, settings, gossip, PlainConnector(), random.Random(1))
         self.catalog = CatalogRole(IDENTITY, ConsensusClient(channel, IDENTITY), gossip, CatalogSettings())
-        self.client = CatalogClient(channel)
+        self.client = ListingClient(channel)
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, self.consensus.servicer)
         self.catalog.add_servicers(handlers)
 
