@@ -142,7 +142,7 @@ class CatalogRole:
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
-        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect, self._settings.hold_s)
+        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
