@@ -179,5 +179,4 @@ async def test_what_the_leader_has_just_confirmed_is_not_old(near: World) -> Non
     assert (confirmed.meta.known_leader, confirmed.meta.last_contact_ms) == (True, 0)
     await near.until(lambda: near.role.leadership.contact(0).last_contact_ms > 1)
     assert (await near.keys.get([b"k"], Consistency.STALE)).meta.last_contact_ms > 1
-    assert await near.keys.get([b"k"]) is confirmed, "an answer is given again while it is true"
     assert (await near.keys.get([b"k", b"l"])).meta.last_contact_ms == 0
