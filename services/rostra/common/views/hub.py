@@ -60,6 +60,8 @@ FIRST_SNAPSHOT_S: Final = 1.0
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
 need all of it."""
+NEAR_TURNS: Final = 20
+"""Turns of the event loop in which a message of a catalog in this process arrives. The next one may come only after a second."""
 WORD_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
 a barrier."""
@@ -200,7 +202,12 @@ class Hub:
         return applied.index
 
     async def _show(self, index: int, *, comes_soon: bool) -> None:
-        if comes_soon and not self.shows(index):
+        if self._watch_driver.is_near:
+            for _ in range(NEAR_TURNS):
+                await asyncio.sleep(0)
+                if self.shows(index):
+                    return
+        if comes_soon:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WORD_S):
                     await self._watch_driver.applied.wait_for(index)
