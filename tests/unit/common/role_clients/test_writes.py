@@ -1,4 +1,4 @@
-"""Writes in a node with one server and its log in memory. Within one process they need no turn of the event loop."""
+"""Writes in a node with one server and its log in memory."""
 
 from __future__ import annotations
 
@@ -6,12 +6,10 @@ import asyncio
 
 import pytest
 
-from rostra.catalog.core.results import CommandOutcome
 from rostra.common.model.catalog import Node, Registration, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Conflict
 
 from .conftest import World
@@ -21,19 +19,8 @@ def put(key: str, value: str = "") -> KeyOperation:
     return KeyOperation(KeyVerb.SET, key.encode(), value.encode())
 
 
-async def test_a_write_is_applied_when_the_call_returns(world: World) -> None:
-    await world.hub.write(put("first"))  # raises the level of the cluster
-    told: list[CommandOutcome] = []
-    waiter = world.catalog_role.writes.start(put("a", "1"), told.append)
-    if isinstance(world.channel, InProcessChannel):
-        assert waiter is None
-        assert world.catalog_role.driver.state.applied_index == told[0].index == world.consensus_role.consensus.core.commit_index
-    else:
-        assert told == []
-
-
 async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -> None:
-    """Writes bound to a term are proposed on the stream, between those that need no stream."""
+    """Writes bound to a term are mixed with others, so their batches take the stream."""
     await world.hub.write(put("first"))
     writes, term = world.catalog_role.writes, world.consensus_role.consensus.core.term
     first = world.catalog_role.driver.state.applied_index + 1
@@ -47,7 +34,7 @@ async def test_each_write_is_applied_once_whichever_way_it_takes(world: World) -
     assert await writes.write(put("k", "again"), request_id=b"1") == again
 
 
-async def test_a_refusal_comes_at_once_too(world: World) -> None:
+async def test_a_refusal_reaches_the_writer(world: World) -> None:
     await world.hub.write(put("a"))
     with pytest.raises(Conflict):
         await world.hub.write(KeyOperation(KeyVerb.CAS, b"a", b"", index=0))
