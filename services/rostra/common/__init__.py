@@ -19,7 +19,7 @@ Single modules:
 ``client_tls``      TLS contexts for clients
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
 ``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
-``patterns``        regular expressions, with ``groups``
+``patterns``        regular expressions, with limits
 ``terminal``        the width of the terminal
 ``process_limits``  umask and limit of open files
 """

@@ -195,6 +195,8 @@ FILTERS = {
         "Foo == a", "Node", "(", "Node == a-b", "Meta == x", "Node is empty", "Node matches `(`", "Meta.a.b == c", "", " ",
         "Node == 1", "CreateIndex == 1", "NOT Node == a",
         "Node matches `[[:alpha:]]`", "Node matches `^[[:^alpha:]_]`", "Node matches `^[^[:upper:]]+$`", "Node matches `(?i)[[:upper:]]`",
+        r"Node matches `\ba\b`", r"Node matches `^\pL+`", "Node matches `(?i:A)`", r"Node matches `\Qa\E`", "Node matches `(?m)^a`",
+        r"Node matches `\x61`", "Node matches `(?P<n>a)`",
         "Node matches `[[:nope:]]`", "Node matches `(?=a)`", "Node matches `a{1,2}`", "Node==a", "Node\n==\ta", "Node === a", "Node<>a",
         "Node == 01", "Node == 1e5", "Node == not", 'Node == "\\q"', "not not Node == a", "Node not == a", "Meta.rack is empty",
         'Meta["rack"] == 7', "Meta[`rack`] == 7", "Meta isnot empty", "Meta is Empty", "node == a", "Node in Node",

@@ -19,6 +19,7 @@ from .conftest import FakeAgent, Rostra
 SLOW = {
     "grpc",
     "msgspec",
+    "re2",
     "uvloop",
     "uvicorn",
     "starlette",

@@ -5,7 +5,6 @@
 ``logins``       the fields of a verified identity, for binding rules
 ``access``       the fields of the records of access control
 ``events``       the filters of user events
-``patterns``     regular expressions in linear time; ``groups`` finds the text of their groups
 """
 
 from rostra.common.filters.expressions import Predicate, compile_filter

@@ -45,4 +45,4 @@ def matches(event: Event, node: str, services: Iterable[Service]) -> Iterator[bo
 
 
 def _matches(pattern: str, text: str) -> bool:
-    return not pattern or compile_pattern(pattern, ignore_case=True)(text)
+    return not pattern or compile_pattern(pattern, ignore_case=True).is_found_in(text)

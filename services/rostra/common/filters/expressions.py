@@ -21,7 +21,7 @@ from typing import Any, Final, TypeAlias
 from msgspec import Struct
 
 from rostra.common.filters.selectors import FieldKind, Schema, Selected, UnknownValue, select
-from rostra.common.patterns import PatternError, compile_pattern
+from rostra.common.patterns import MAX_SIZE, PatternError, compile_pattern
 from rostra.errors import BadRequest
 
 Predicate: TypeAlias = Callable[[Any], bool]
@@ -79,16 +79,6 @@ def _all_of(parts: list[Predicate]) -> Predicate:
     return lambda record: all(part(record) for part in parts)
 
 
-def _if_unknown(test: Predicate, result: bool) -> Predicate:
-    def decide(record: Any) -> bool:
-        try:
-            return test(record)
-        except UnknownValue:
-            return result
-
-    return decide
-
-
 def _error(text: str, place: int, problem: str) -> BadRequest:
     """Creates an error with line, column and offset, counted as in Consul."""
     line = text.count("\n", 0, place) + 1
@@ -119,6 +109,7 @@ class _Parser:
         self._next = 0
         self._depth = 0
         self._negations = 0
+        self._size_of_patterns = 0
 
     def parse(self) -> Predicate:
         predicate = self._or()
@@ -153,8 +144,7 @@ class _Parser:
                 self._expect(")")
                 return inner
             test = self._match()
-            # A comparison with an unknown value gets the result that speaks against the whole expression.
-            return _if_unknown(test, self._negations % 2 == 1) if self._schema.has_unknowns else test
+            return self._doubtful(test) if self._schema.has_unknowns else test
         finally:
             self._depth -= 1
 
@@ -202,10 +192,25 @@ class _Parser:
         if selected.kind is not FieldKind.TEXT:
             raise self._mismatch(selected, operator, "matches")
         try:
-            compile_pattern(pattern)
+            self._size_of_patterns += compile_pattern(pattern).size
         except PatternError as error:
             raise _error(self._text, token.place, str(error)) from None
-        return selected.predicate(lambda found: (found is not None and compile_pattern(pattern)(found)) is not negated)
+        if self._size_of_patterns > MAX_SIZE:
+            raise _error(self._text, token.place, "the patterns are too large")
+        test = selected.predicate(lambda found: (found is not None and compile_pattern(pattern).is_found_in(found)) is not negated)
+        return self._doubtful(test)
+
+    def _doubtful(self, test: Predicate) -> Predicate:
+        """Gives the result that speaks against the whole expression if a value is unknown, or too long for a pattern."""
+        result = self._negations % 2 == 1
+
+        def decide(record: Any) -> bool:
+            try:
+                return test(record)
+            except (UnknownValue, PatternError):
+                return result
+
+        return decide
 
     def _equals(self, selected: Selected, operator: Token) -> Predicate:
         token = self._peek

@@ -13,10 +13,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.common.groups import compile_groups
 from rostra.common.model.queries import NAME_PREFIX_MATCH, PreparedQuery, ServiceQuery
 from rostra.common.model.rules import MAX_NAME_LENGTH
-from rostra.common.patterns import PatternError
+from rostra.common.patterns import PatternError, compile_pattern
 from rostra.errors import BadRequest
 
 _PART: Final = re.compile(r"\$\$|\$\{")
@@ -36,7 +35,7 @@ class _Name:
             "name.suffix": name.removeprefix(prefix),
             "agent.segment": "",
         }
-        self._groups: Sequence[str] = compile_groups(regexp).find(name) if regexp else ()
+        self._groups: Sequence[str] = compile_pattern(regexp, has_groups=True).groups_in(name) if regexp else ()
 
     def fill(self, text: str, field: str) -> str:
         """Replaces the expressions in a text. Raises ``BadRequest``."""

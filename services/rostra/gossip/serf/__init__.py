@@ -8,7 +8,6 @@
 ``events``           user events
 ``queries``          queries of this member and their responses
 ``query_responses``  responses of this member to queries
-``expressions``      regular expressions in query filters, in linear time
 ``key_queries``      changes to the keyring by query
 ``conflict``         vote on a name that two processes use
 ``departure``        the steps of a graceful leave

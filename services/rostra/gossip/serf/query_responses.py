@@ -8,8 +8,8 @@ from typing import Final, NamedTuple, TypeAlias
 from msgspec import Struct
 
 from rostra.common.model.members import MemberStatus
+from rostra.common.patterns import MAX_SIZE, PatternError, compile_pattern
 from rostra.errors import BadRequest, NotFound
-from rostra.gossip.serf.expressions import compile_expression
 from rostra.gossip.serf.key_queries import KeyOperation, apply_key_request
 from rostra.gossip.serf.members import SerfMembers
 from rostra.gossip.serf.queries import RESPONSE_BYTES, QueryKey
@@ -83,7 +83,7 @@ class QueryResponder:
         """Handles a new query."""
         if not Address(query.ip, query.port).is_usable:
             raise WireError(Reason.BAD_ADDRESS, "query")
-        if not all(self._matches_filter(data) for data in query.filters):
+        if not self._matches_filters(query):
             return []
         if query.flags & QueryFlag.ACK:
             self._reply(query, QueryFlag.ACK, b"")
@@ -109,17 +109,23 @@ class QueryResponder:
             raise BadRequest(f"the query cannot be answered: {error}", field="payload") from None
         del self._waiting[key]
 
-    def _matches_filter(self, data: bytes) -> bool:
+    def _matches_filters(self, query: Query) -> bool:
+        size_of_patterns = 0
         try:
-            match decode_filter(data):
-                case NodeFilter(nodes=nodes):
-                    return self._name in nodes
-                case TagFilter(tag=tag, expression=expression):
-                    local = self._members.member(self._name)
-                    assert local is not None
-                    return compile_expression(expression).is_found_in(local.tags.get(tag, ""))
-        except (WireError, BadRequest):  # a filter that cannot be evaluated does not match
+            for data in query.filters:
+                match decode_filter(data):
+                    case NodeFilter(nodes=nodes):
+                        is_match = self._name in nodes
+                    case TagFilter(tag=tag, expression=expression):
+                        local, pattern = self._members.member(self._name), compile_pattern(expression)
+                        assert local is not None
+                        size_of_patterns += pattern.size
+                        is_match = size_of_patterns <= MAX_SIZE and pattern.is_found_in(local.tags.get(tag, ""))
+                if not is_match:
+                    return False
+        except (WireError, PatternError):  # a filter that cannot be evaluated does not match
             return False
+        return True
 
     def _on_internal(self, query: Query) -> list[AnswerEvent]:
         if query.name == CONFLICT_QUERY:

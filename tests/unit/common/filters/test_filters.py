@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import gc
-import re
 
 import pytest
 from hypothesis import given
@@ -13,7 +11,6 @@ from hypothesis import strategies as st
 from rostra.common.filters.expressions import compile_filter
 from rostra.common.filters.selectors import CHECK, SERVICE, Schema, schemas_of
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceAddress, ServiceInstance
-from rostra.common.patterns import MAX_PATTERNS, PatternError, _Automaton, compile_pattern
 from rostra.errors import BadRequest
 
 SCHEMAS = schemas_of("dc1")
@@ -108,64 +105,3 @@ def test_values_are_checked_against_the_type_of_the_field() -> None:
 def test_no_expression_breaks_the_parser(text: str) -> None:
     with contextlib.suppress(BadRequest):
         compile_filter(text, SCHEMAS.node)(NODE)
-
-
-PATTERNS = st.recursive(
-    st.sampled_from(["a", "b", ".", "[ab]", "[^a]", "[a-c]", r"\d", r"\w", "^", "$", "c"]),
-    lambda inner: st.one_of(
-        st.tuples(inner, inner).map("".join),
-        st.tuples(inner, inner).map(lambda pair: f"(?:{pair[0]}|{pair[1]})"),
-        st.tuples(inner, st.sampled_from(["*", "+", "?", "{2}", "{1,3}", "{0,}"])).map(lambda pair: f"(?:{pair[0]}){pair[1]}"),
-    ),
-    max_leaves=8,
-)
-
-
-@given(PATTERNS, st.text(alphabet="abc1\n", max_size=8))
-def test_patterns_find_what_pythons_find(pattern: str, text: str) -> None:
-    try:
-        found = compile_pattern(pattern)(text)
-    except PatternError:
-        return
-    assert found is (re.search(pattern.replace("$", r"\Z"), text, re.ASCII) is not None)
-
-
-def test_a_pattern_that_takes_others_forever_takes_no_time() -> None:
-    assert not compile_pattern("(a*)*b")("a" * 5000)
-    assert not compile_pattern("(a|a)*(a|a)*(a|a)*b")("a" * 5000)
-
-
-@pytest.mark.parametrize(
-    "pattern", ["(", ")", "[a", "a**", "*a", "(?=a)", r"\1", r"\b", "a{3,1}", "(a{100}){100}", "[b-a]", "\\", "(" * 60]
-)
-def test_patterns_that_cannot_be_read_or_are_too_large_are_refused(pattern: str) -> None:
-    with pytest.raises(PatternError):
-        compile_pattern(pattern)
-
-
-def test_flags_classes_and_escapes_are_read() -> None:
-    for pattern, text in (
-        ("(?i)WEB", "xweb"),
-        ("(?s)a.b", "a\nb"),
-        (r"\.\x41[\d\]]$", ".A]"),
-        ("[]a]", "]"),
-        ("[a-]", "-"),
-        ("(?P<n>x)y", "xy"),
-        ("[[:alpha:]]", "1a"),
-        ("^[^[:alpha:]_]$", "1"),
-        ("^[[:^digit:]x]+$", "xyz"),
-        ("(?i)^[[:upper:]]$", "a"),
-        ("^[[:punct:]]{4}$", "[`~-"),
-        ("[[:]", ":"),
-    ):
-        assert compile_pattern(pattern)(text), pattern
-    for pattern, text in (("[[:alpha:]]", "1é"), ("[[:upper:]]", "a"), ("[[:^alpha:]]", "a")):
-        assert not compile_pattern(pattern)(text), pattern
-
-
-def test_filters_that_are_kept_keep_no_patterns_beyond_so_many() -> None:
-    """Each pattern learns, and what it has learned takes memory; filters are kept by the thousand."""
-    kept = [compile_filter(f'Service matches "^{number}[a-z]+$"', SERVICE) for number in range(3 * MAX_PATTERNS)]
-    assert [number for number, predicate in enumerate(kept) if predicate(Service("a", "7abc"))] == [7]
-    gc.collect()
-    assert sum(isinstance(each, _Automaton) for each in gc.get_objects()) <= MAX_PATTERNS

@@ -151,7 +151,10 @@ class TestAnswering:
             ([TagFilter("none", "^$")], True),
             ([NodeFilter(("me",)), TagFilter("role", "db")], False),
             ([TagFilter("role", "(")], False),
-            ([TagFilter("role", "(?P<x>w)")], False),
+            *(([TagFilter("role", each)], True) for each in (r"\bweb\b", r"^\pL+", "(?i:WEB)", r"\Qweb\E", "(?m)^web", "(?P<x>w)")),
+            ([TagFilter("role", "[[:alpha:]]"), TagFilter("role", r"\x77eb")], True),
+            ([TagFilter("role", r"\pL{0,10}")], True),
+            ([TagFilter("role", r"\pL{0,10}")] * 2, False),  # too large together
         ],
     )
     def test_filters_all_have_to_match(self, bench: Bench, filters: list[NodeFilter | TagFilter], is_meant: bool) -> None:
