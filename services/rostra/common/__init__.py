@@ -17,6 +17,7 @@ Single modules:
 
 ``listening``       binds sockets; ``accepting`` limits their connections
 ``client_tls``      TLS contexts for clients
+``http_exchange``   an HTTP request and its response, for checks and logins
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
 ``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
 ``patterns``        regular expressions, with limits

@@ -1,4 +1,4 @@
-"""TLS contexts for clients: health checks, the command line, and requests to other agents. They are the same on every version of Python.
+"""TLS contexts for clients: health checks, logins, and requests to other agents. They are the same on every version of Python.
 
 ``ssl.create_default_context`` is not used, because its flags differ between versions. From Python 3.13 on, it refuses an authority without
 a key usage (``VERIFY_X509_STRICT``), which plain ``openssl req -x509`` makes. Consul and older versions of Python accept such an authority.

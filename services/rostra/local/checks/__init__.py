@@ -1,9 +1,8 @@
 """Runs health checks.
 
 ``kinds``          selects the ``Runner`` for a definition. Each kind has a module of its own, which ``kinds`` imports
-``outcome``        result of a run, the ``Runner`` interface, and the end of a long output
+``outcome``        result of a run, and the ``Runner`` interface
 ``dialing``        name look-ups, connections and Consul's texts for network errors
-``http_exchange``  an HTTP request and its response
 ``tunnel``         the TLS connection of a gRPC check
 ``command``        runs a program and kills what it leaves
 ``docker_engine``  the client of the Docker Engine API

@@ -16,8 +16,8 @@ import threading
 from collections.abc import Sequence
 from typing import Final
 
+from rostra.common.http_exchange import Tail
 from rostra.common.process_limits import start_program
-from rostra.local.checks.outcome import Tail
 
 CHUNK: Final = 65_536
 LAST_OUTPUT_S: Final = 1.0

@@ -11,11 +11,11 @@ import struct
 from typing import Final
 from urllib.parse import quote
 
+from rostra.common.http_exchange import ExchangeError, Tail
 from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.dialing import Dialer, DialError, reason
 from rostra.local.checks.docker_engine import DockerEngine
-from rostra.local.checks.http_exchange import ExchangeError
-from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, Tail, critical
+from rostra.local.checks.outcome import SCRIPT_TIMEOUT_S, Outcome, critical
 from rostra.local.checks.script import captured, status_of
 
 FRAME_HEAD: Final = struct.Struct(">BxxxI")

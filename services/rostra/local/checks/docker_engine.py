@@ -16,9 +16,8 @@ from urllib.parse import urlsplit
 import msgspec
 
 from rostra.common.client_tls import client_context
+from rostra.common.http_exchange import MAX_BODY, Response, Tail, exchange, request_bytes
 from rostra.local.checks.dialing import Dialer, DialError, Streams, Tls, reason
-from rostra.local.checks.http_exchange import MAX_BODY, Response, read_body, read_head, request_bytes
-from rostra.local.checks.outcome import Tail
 
 DEFAULT_HOST: Final = "unix:///var/run/docker.sock"
 PORT: Final = 2375
@@ -52,13 +51,7 @@ class DockerEngine:
         payload = b"" if body is None else msgspec.json.encode(body)
         request = request_bytes(method, path, [("Host", "docker"), ("Content-Type", "application/json")], payload)
         response = Response(tail)
-        reader, writer = await self._connect()
-        try:
-            writer.write(request)
-            received = await read_head(reader, response)
-            await read_body(reader, response, received, limit=limit)
-        finally:
-            writer.transport.abort()
+        await exchange(await self._connect(), request, response, limit=limit)
         return response.status
 
     async def _connect(self) -> Streams:

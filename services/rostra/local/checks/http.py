@@ -12,20 +12,17 @@ from collections.abc import Mapping
 from typing import Final
 from urllib.parse import SplitResult, unquote, urljoin, urlsplit
 
+from rostra.common.http_exchange import FRAMING, REDIRECTS, ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.hidden import shown_url
 from rostra.local.checks.dialing import Dialer, DialError, Tls, reason
-from rostra.local.checks.http_exchange import ExchangeError, Response, read_body, read_head, request_bytes
-from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, Tail, critical
+from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical
 from rostra.version import VERSION
 
 MAX_REDIRECTS: Final = 10
 DEFAULT_HEADERS: Final = {"User-Agent": f"rostra/{VERSION} (Consul Health Check)", "Accept": "text/plain, text/*, */*"}
 """The user agent names rostra, and has the words by which filters of access logs recognize Consul's health checks."""
 PORTS: Final = {"http": 80, "https": 443}
-REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
-FRAMING: Final = frozenset({"content-length", "transfer-encoding"})
-"""Headers that are computed from the body. Values in the definition are ignored."""
 FOR_ONE_HOST: Final = frozenset({"host", "authorization", "cookie", "www-authenticate"})
 TOO_MANY_REQUESTS: Final = 429
 
@@ -91,14 +88,8 @@ class HttpCheck:
         tls = self._tls if parts.scheme == "https" else None
         fields = _headers(parts, self._headers, is_first_host=parts.netloc == self._host)
         request = request_bytes(method, _target(parts), fields, body)
-        reader, writer = await self._dialer.connect(parts.hostname, parts.port or PORTS[parts.scheme], tls)
-        try:
-            writer.write(request)
-            received = await read_head(reader, response)
-            if method != "HEAD" and not self._is_followed(response):
-                await read_body(reader, response, received)
-        finally:
-            writer.transport.abort()
+        streams = await self._dialer.connect(parts.hostname, parts.port or PORTS[parts.scheme], tls)
+        await exchange(streams, request, response, wants_body=lambda: method != "HEAD" and not self._is_followed(response))
 
     def _is_followed(self, response: Response) -> bool:
         return self._follows and response.status in REDIRECTS
@@ -117,8 +108,8 @@ def _target(parts: SplitResult) -> str:
 
 
 def _headers(parts: SplitResult, given: Mapping[str, tuple[str, ...]], *, is_first_host: bool) -> list[tuple[str, str]]:
-    """Returns the headers of a request. ``given`` headers replace the defaults, whatever their case. After a redirect to another host,
-    headers that are meant for the first host, such as credentials, are left out."""
+    """Returns the headers of a request. ``given`` headers replace the defaults, whatever their case, but ``FRAMING`` is computed from
+    the body. After a redirect to another host, headers that are meant for the first host, such as credentials, are left out."""
     names = {name.lower() for name, values in given.items() if values}
     own = {"Host": parts.netloc.rpartition("@")[2], **DEFAULT_HEADERS}
     if parts.username is not None:

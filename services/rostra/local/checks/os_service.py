@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
+from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition
 from rostra.local.checks.command import Command
-from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, Tail, critical, passing
+from rostra.local.checks.outcome import DEFAULT_TIMEOUT_S, Outcome, critical, passing
 
 COMMAND: Final = ("systemctl", "is-active", "--")
 OUTPUT_MAX: Final = 512

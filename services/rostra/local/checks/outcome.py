@@ -33,23 +33,3 @@ def passing(output: str) -> Outcome:
 
 def critical(output: str) -> Outcome:
     return Outcome(HealthStatus.CRITICAL, output)
-
-
-class Tail:
-    """Keeps the last ``limit`` bytes that were written, and counts all. Consul too keeps the end of an output, not its beginning."""
-
-    def __init__(self, limit: int) -> None:
-        self.total = 0
-        self._limit = limit
-        self._kept = bytearray()
-
-    def write(self, data: bytes) -> None:
-        self.total += len(data)
-        self._kept += data
-        if len(self._kept) > 2 * self._limit:
-            del self._kept[: -self._limit]
-
-    @property
-    def text(self) -> str:
-        """The kept bytes as text. Invalid UTF-8 becomes U+FFFD."""
-        return bytes(self._kept[-self._limit :]).decode(errors="replace")

@@ -19,12 +19,13 @@ import psutil
 import pytest
 import uvloop
 
+from rostra.common.http_exchange import Tail
 from rostra.common.model.catalog import CheckDefinition, HealthStatus
 from rostra.local.checks import command
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.docker import DockerCheck
 from rostra.local.checks.os_service import OsServiceCheck
-from rostra.local.checks.outcome import Outcome, Tail
+from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.script import ScriptCheck
 from tests.process.harness.system import has_ended
 from tests.process.harness.waiting import eventually

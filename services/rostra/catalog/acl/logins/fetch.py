@@ -10,23 +10,21 @@ from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urljoin
 
-import httptools
 from msgspec import DecodeError, Struct, json
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, refuse_exposed
 from rostra.common.client_tls import client_context
+from rostra.common.http_exchange import REDIRECTS, ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.errors import BadRequest, Unavailable
 
 TIMEOUT_S: Final = 4.0
 """For the whole request: look-up of the name, connection, answer, and redirects. A login makes up to two, and its client waits 10 s."""
 MAX_BYTES: Final = 1 << 20
-"""Largest answer, with its head."""
+"""Largest body of an answer."""
 MAX_REDIRECTS: Final = 10
 ACCEPT: Final = "application/json, application/jwk-set+json, */*;q=0.1"
 """Kubernetes serves its keys only as the second type (RFC 7517, section 8.5). The type of an answer is not checked."""
-_REDIRECTS: Final = (301, 302, 303, 307, 308)
 _REDIRECTS_WITH_BODY: Final = (307, 308)
-_CHUNK: Final = 65_536
 
 
 class Page(Struct, frozen=True):
@@ -62,7 +60,7 @@ async def fetch(
                 admit(target)
                 context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
                 page = await _exchange(target, context, _request(target, token, body))
-                if not page.location or page.status not in (_REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
+                if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
                 target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
                 if (token or body) and target.origin != page.target.origin:
@@ -71,7 +69,7 @@ async def fetch(
         raise Unavailable(f"{target.shown} did not answer within {TIMEOUT_S:g} s") from None
     except BadRequest as error:
         raise Unavailable(str(error)) from None
-    except (OSError, EOFError, ValueError, httptools.HttpParserError, httptools.HttpParserUpgrade) as error:
+    except (OSError, ValueError, ExchangeError) as error:
         raise Unavailable(f"{target.shown} cannot be read: {error or type(error).__name__}") from None
     raise Unavailable(f"{target.shown} was not reached within {MAX_REDIRECTS} redirects")
 
@@ -83,57 +81,22 @@ def _context(authorities: str) -> ssl.SSLContext:
 
 
 def _request(target: Target, token: str, body: bytes | None) -> bytes:
-    lines = [f"{'GET' if body is None else 'POST'} {target.path} HTTP/1.1", f"Host: {target.authority}"]
-    lines += [f"Accept: {ACCEPT}", "Accept-Encoding: identity", "User-Agent: rostra"]
+    headers = {"Host": target.authority, "Accept": ACCEPT, "Accept-Encoding": "identity", "User-Agent": "rostra"}
     if token:
-        lines.append(f"Authorization: Bearer {token}")
+        headers["Authorization"] = f"Bearer {token}"
     if body is not None:
-        lines += ["Content-Type: application/json", f"Content-Length: {len(body)}"]
-    return "\r\n".join([*lines, "Connection: close", "", ""]).encode() + (body or b"")
+        headers["Content-Type"] = "application/json"
+    return request_bytes("GET" if body is None else "POST", target.path, headers.items(), body or b"")
 
 
 async def _exchange(target: Target, context: ssl.SSLContext | None, request: bytes) -> Page:
-    reader, writer = await asyncio.open_connection(target.host, target.port, ssl=context)
+    response = Response(Tail(MAX_BYTES))
     try:
-        writer.write(request)
-        answer = _Answer()
-        total = 0
-        while not answer.is_done:
-            data = await reader.read(_CHUNK)
-            total += len(data)
-            if total > MAX_BYTES:
-                raise OSError(f"the answer is longer than {MAX_BYTES} bytes")
-            if not data and (answer.has_length or not answer.is_headed):
-                raise EOFError("the connection was closed too early")
-            if not data:
-                break  # an answer without a length ends with the connection
-            answer.parser.feed_data(data)
-        return Page(target, answer.parser.get_status_code(), b"".join(answer.parts), answer.location)
-    finally:
-        writer.transport.abort()
-
-
-class _Answer:
-    """Receives the callbacks of httptools."""
-
-    def __init__(self) -> None:
-        self.parser = httptools.HttpResponseParser(self)
-        self.parts: list[bytes] = []
-        self.location = ""
-        self.has_length = False
-        self.is_headed = False
-        self.is_done = False
-
-    def on_header(self, name: bytes, value: bytes) -> None:
-        self.has_length = self.has_length or name.lower() in (b"content-length", b"transfer-encoding")
-        if name.lower() == b"location":
-            self.location = value.decode("latin-1").strip()
-
-    def on_headers_complete(self) -> None:
-        self.is_headed = self.parser.get_status_code() >= 200  # an interim answer, like 103, comes before the final one
-
-    def on_body(self, body: bytes) -> None:
-        self.parts.append(body)
-
-    def on_message_complete(self) -> None:
-        self.is_done = self.is_headed
+        await exchange(await asyncio.open_connection(target.host, target.port, ssl=context), request, response, limit=MAX_BYTES)
+    except ExchangeError:  # its text quotes the answer, which the one who logs in may not see
+        raise ExchangeError("the answer is not HTTP, or the connection was closed too early") from None
+    if response.tail.total > MAX_BYTES:
+        raise ExchangeError(f"the answer is longer than {MAX_BYTES} bytes")
+    if not response.is_complete:
+        raise ExchangeError("the body is malformed, or the connection was closed too early")
+    return Page(target, response.status, response.tail.data, response.headers.get("location", ""))

@@ -1,7 +1,7 @@
-"""One HTTP/1.1 request and response on a new connection (RFC 9112).
+"""One HTTP/1.1 request and response on a new connection (RFC 9112), for health checks and logins.
 
-The parser of the head is lenient, because only the status code matters: a service that sends both a length and a transfer coding, or line
-feeds without carriage returns, is healthy. httptools parses the body; it gets a strict head instead of the server's.
+The parser of the head is lenient, because only the status code matters to a check: a service that sends both a length and a transfer
+coding, or line feeds without carriage returns, is healthy. httptools parses the body; it gets a strict head instead of the server's.
 
 A library such as httpx takes nine times as much processor time for each new connection (docs/design/checks.md).
 """
@@ -10,13 +10,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import httptools
 from msgspec import Struct, field
-
-from rostra.local.checks.outcome import Tail
 
 MAX_HEAD: Final = 1 << 20
 """Most bytes of a head, as in Go's client."""
@@ -28,6 +26,9 @@ SHOWN: Final = 80
 WITH_CONTENT: Final = frozenset({"POST", "PUT", "PATCH"})
 """Methods whose requests have a Content-Length even if it is 0 (RFC 9110 section 8.6); some servers require it."""
 WITHOUT_BODY: Final = frozenset({101, 204, 304})
+REDIRECTS: Final = frozenset({301, 302, 303, 307, 308})
+FRAMING: Final = frozenset({"content-length", "transfer-encoding"})
+"""The headers that say where a body ends."""
 
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d[\d.]*[ \t]+((\d{3})(?!\S).*)")
 _END_OF_HEAD: Final = re.compile(rb"\n\r?\n")
@@ -36,6 +37,30 @@ _FOLD: Final = re.compile(rb"\r?\n[ \t]+")
 
 class ExchangeError(Exception):
     """There was no valid response. The text is the reason."""
+
+
+class Tail:
+    """Keeps the last ``limit`` bytes that were written, and counts all. Consul too keeps the end of an output, not its beginning."""
+
+    def __init__(self, limit: int) -> None:
+        self.total = 0
+        self._limit = limit
+        self._kept = bytearray()
+
+    def write(self, data: bytes) -> None:
+        self.total += len(data)
+        self._kept += data
+        if len(self._kept) > 2 * self._limit:
+            del self._kept[: -self._limit]
+
+    @property
+    def data(self) -> bytes:
+        return bytes(self._kept[-self._limit :])
+
+    @property
+    def text(self) -> str:
+        """The kept bytes as text. Invalid UTF-8 becomes U+FFFD."""
+        return self.data.decode(errors="replace")
 
 
 class Response(Struct):
@@ -48,6 +73,8 @@ class Response(Struct):
     headers: dict[str, str] = field(default_factory=dict)
     """Names in lower case. Of several headers with one name, the last."""
     head_done: bool = False
+    is_complete: bool = False
+    """Whether the whole body was read."""
 
 
 def request_bytes(method: str, target: str, headers: Iterable[tuple[str, str]], body: bytes = b"") -> bytes:
@@ -61,7 +88,27 @@ def request_bytes(method: str, target: str, headers: Iterable[tuple[str, str]], 
     return "\r\n".join([*lines, "Connection: close", "", ""]).encode("latin-1", errors="replace") + body
 
 
-async def read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
+async def exchange(
+    streams: tuple[asyncio.StreamReader, asyncio.StreamWriter],
+    request: bytes,
+    response: Response,
+    *,
+    limit: int | None = MAX_BODY,
+    wants_body: Callable[[], bool] = lambda: True,
+) -> None:
+    """Sends the request, reads into ``response``, and closes the connection. ``wants_body`` is asked after the head. Raises
+    ``ExchangeError`` and ``OSError`` only until the head is read."""
+    reader, writer = streams
+    try:
+        writer.write(request)
+        received = await _read_head(reader, response)
+        if wants_body():
+            await _read_body(reader, response, received, limit)
+    finally:
+        writer.transport.abort()
+
+
+async def _read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
     """Reads the head into ``response``, skips interim responses (1xx), and returns the part of the body that was read with the head. Raises
     ``ExchangeError`` if the answer is not HTTP, or if the connection ends within the head."""
     received = bytearray()
@@ -90,20 +137,21 @@ async def read_head(reader: asyncio.StreamReader, response: Response) -> bytes:
             raise ExchangeError(f"the head of the response is longer than {MAX_HEAD} bytes")
 
 
-async def read_body(reader: asyncio.StreamReader, response: Response, received: bytes, *, limit: int | None = MAX_BODY) -> None:
+async def _read_body(reader: asyncio.StreamReader, response: Response, received: bytes, limit: int | None) -> None:
     """Writes the body to ``response.tail``, starting with the bytes ``received`` with the head. Stops at the end of the body or the
     connection, at the first coding error, or after a little more than ``limit`` bytes."""
     if response.status in WITHOUT_BODY:
+        response.is_complete = response.status != 101  # after it, another protocol begins
         return
-    collector = _Collector(response.tail)
-    parser = httptools.HttpResponseParser(collector)
+    parser = httptools.HttpResponseParser(_Collector(response))
     data = _strict_head(response.headers) + received
     try:
         while data:
             parser.feed_data(data)
-            if collector.is_done or (limit is not None and response.tail.total > limit):
+            if response.is_complete or (limit is not None and response.tail.total > limit):
                 return
             data = await reader.read(CHUNK)
+        response.is_complete = FRAMING.isdisjoint(response.headers)  # only a body without a length ends with the connection
     except (OSError, httptools.HttpParserError):
         return
 
@@ -139,12 +187,12 @@ def _malformed(received: bytes) -> ExchangeError:
 class _Collector:
     """Receives the callbacks of httptools."""
 
-    def __init__(self, tail: Tail) -> None:
-        self._tail = tail
-        self.is_done = False
+    def __init__(self, response: Response) -> None:
+        self._response = response
 
     def on_body(self, body: bytes) -> None:
-        self._tail.write(body)
+        if not self._response.is_complete:
+            self._response.tail.write(body)
 
     def on_message_complete(self) -> None:
-        self.is_done = True
+        self._response.is_complete = True
