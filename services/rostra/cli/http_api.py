@@ -8,24 +8,32 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import socket
 from argparse import Namespace
 from collections.abc import Container, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, urlencode
 
 from rostra.cli import http_wire
 from rostra.cli.output import complain
-from rostra.cli.request_token import RequestToken
+from rostra.client.errors import BadSetting
+from rostra.client.settings import Settings
+from rostra.common.text_files import decode
 from rostra.errors import BadRequest, RostraError, Unavailable
 
-DEFAULT_ADDRESS = "127.0.0.1:8500"
 TIMEOUT_S = 60.0
 """For one answer: well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""
 BLOCK_TIMEOUT_S = 12 * 60.0
 """For the answer of a blocking query: well above the 10 minutes, and a sixteenth more, that it may wait."""
 OK, NOT_FOUND = 200, 404
+FILTERED_HEADER = "x-consul-results-filtered-by-acls"
+"""An agent sends it with the value ``true`` if it has left out what the token may not read."""
+EMPTY = (b"", b"[]", b"{}", b"null")
+
+_FLAGS = ("token", "token_file", "ca_file", "ca_path", "client_cert", "client_key", "tls_server_name")
+_CONNECTING = "Error connecting to the agent"
 
 Query = Mapping[str, str | Sequence[str]]
 
@@ -55,36 +63,25 @@ class Api:
     Raises ``Unavailable`` when the agent cannot be reached, ``Refused`` when it says no, ``BadRequest`` for flags that make no sense.
     """
 
-    def __init__(self, options: Namespace, environ: Mapping[str, str] | None = None) -> None:
-        environ = os.environ if environ is None else environ
+    def __init__(self, options: Namespace, environ: Mapping[str, str] = os.environ) -> None:
         given = vars(options)
-
-        def setting(flag: str, variable: str) -> str:
-            return str(given.get(flag) or environ.get(variable, ""))
-
-        self._agent = _Agent(setting("http_addr", "CONSUL_HTTP_ADDR") or DEFAULT_ADDRESS, _says_yes(environ.get("CONSUL_HTTP_SSL", "")))
-        self._headers = {"Host": self._agent.authority}
-        self._token = RequestToken.of(given, environ)
+        address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
+        if "@" in address:  # a user and a password are ignored
+            address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
+        try:
+            self._settings = Settings(address, environ=environ, **{name: given.get(name) or "" for name in _FLAGS})
+            self._tls = self._settings.tls()
+        except BadSetting as error:
+            is_address = str(error).startswith("address")
+            problem = str(error).replace("address", "-http-addr", 1) if is_address else error
+            raise BadRequest(f"{_CONNECTING}: {problem}", field="http-addr" if is_address else "") from error
+        self._agent = self._settings.agent
+        token, source = self._settings.find_token(_read_token_file, is_any_file_first=True)
+        if not http_wire.is_header_value(token):
+            raise BadRequest(f"{_CONNECTING}: the token has a line end or another control character in it", field="token")
+        self._headers = self._settings.headers(token)
+        self._token_source = f"-{source.replace('_', '-')}" if source in _FLAGS else source
         self._has_hinted = False
-        if self._token.secret:
-            if not http_wire.is_header_value(self._token.secret):
-                raise BadRequest(
-                    "Error connecting to the agent: the token has a line end or another control character in it", field="token"
-                )
-            self._headers["X-Consul-Token"] = self._token.secret
-        if credentials := environ.get("CONSUL_HTTP_AUTH"):
-            from base64 import b64encode
-
-            self._headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
-        if self._agent.is_tls:
-            self._agent.use_tls(
-                ca_file=setting("ca_file", "CONSUL_CACERT"),
-                ca_path=setting("ca_path", "CONSUL_CAPATH"),
-                certificate=setting("client_cert", "CONSUL_CLIENT_CERT"),
-                key=setting("client_key", "CONSUL_CLIENT_KEY"),
-                server_name=setting("tls_server_name", "CONSUL_TLS_SERVER_NAME"),
-                is_verified=_says_yes(environ.get("CONSUL_HTTP_SSL_VERIFY", "true")),
-            )
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
         if given.get("stale"):
             self._scope["stale"] = ""
@@ -116,12 +113,12 @@ class Api:
 
     def upload(self, path: str, doing: str, parts: Iterator[bytes], size: int) -> None:
         """Put what comes to ``size`` bytes, part by part; it is done, however long that takes, or this raises."""
-        with self._explained(doing), self._agent.connect(timeout_s=None) as connection:
+        with self._explained(doing), self._connect(timeout_s=None) as connection:
             self._ask(connection, "PUT", path, doing, None, http_wire.Upload(parts, size)).read()
 
     def stream(self, path: str, doing: str, query: Query | None = None) -> Generator[bytes, None, None]:
         """An endless answer as it comes; ends when the agent ends it."""
-        with self._explained(doing), self._agent.connect(timeout_s=None) as connection:
+        with self._explained(doing), self._connect(timeout_s=None) as connection:
             yield from self._ask(connection, "GET", path, doing, query).parts()
 
     def block(self, path: str, doing: str, index: int, query: Query | None = None, *, may_be_missing: bool = False) -> tuple[int, Any]:
@@ -148,15 +145,32 @@ class Api:
     ) -> Answer:
         """Any request with its whole answer. Raises ``Refused`` for a status that is not among the ``accepted``. Warnings of the agent go
         to standard error, and a line about the first answer that is empty because the token may not read everything."""
-        with self._explained(doing), self._agent.connect(timeout_s) as connection:
+        with self._explained(doing), self._connect(timeout_s) as connection:
             response = self._ask(connection, method, path, doing, query, body, accepted)
             answer = Answer(response.status, response.headers, response.read())
-        if not self._has_hinted and (hint := self._token.hint(answer.headers, answer.body)):
+        if not self._has_hinted and answer.headers.get(FILTERED_HEADER) == "true" and answer.body.strip() in EMPTY:
             self._has_hinted = True
-            complain(hint)
+            complain(_hint(self._token_source))
         if warning := answer.headers.get("x-rostra-warning"):
             complain(f"Warning: {warning}")
         return answer
+
+    def _connect(self, timeout_s: float | None) -> http_wire.Connection:
+        agent = self._agent
+        if agent.socket_path:
+            plain = socket.socket(socket.AF_UNIX)
+            plain.settimeout(timeout_s)
+            try:
+                plain.connect(agent.socket_path)
+            except OSError:
+                plain.close()
+                raise
+        else:
+            # As bytes, a host is not put through IDNA, whose tables take 2 ms to import.
+            host: Any = agent.host.encode() if agent.host.isascii() else agent.host
+            plain = socket.create_connection((host, agent.port), timeout_s)
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return http_wire.Connection(self._tls.wrap_socket(plain, server_hostname=self._settings.server_name) if self._tls else plain)
 
     def _not_consul(self, doing: str) -> Unavailable:
         return Unavailable(f"{_failed(doing)}: {self._agent.url} answered with something else: is that Consul's HTTP API?")
@@ -187,7 +201,7 @@ class Api:
         try:
             yield
         except OSError as error:
-            raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {_reason(error)}; {self._agent.advice(error)}") from error
+            raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {_reason(error)}; {_advice(error)}") from error
         except http_wire.NotHttp as error:
             raise Unavailable(f"{_failed(doing)}: {self._agent.url} does not speak HTTP ({error})") from error
 
@@ -197,71 +211,29 @@ def path_of(*parts: str) -> str:
     return "/v1/" + "/".join(quote(part, safe="") if part.strip(".") else part.replace(".", "%2E") for part in parts)
 
 
-class _Agent:
-    """Where the agent listens: ``host:port``, ``http://``, ``https://`` (with a path before ``/v1`` if need be) or ``unix://``. Where TLS
-    is asked for, ``http://`` means ``https://``: a token must not go out in clear text."""
+def _read_token_file(path: str) -> str:
+    try:
+        with open(path, "rb") as file:
+            return decode(file.read()).strip()
+    except OSError as error:
+        raise BadRequest(f"{_CONNECTING}: cannot read the token file {path}: {_reason(error)}", field="token-file") from error
+    except ValueError as error:
+        raise BadRequest(f"{_CONNECTING}: the token file {path} is {error}", field="token-file") from None
 
-    def __init__(self, address: str, is_tls_asked_for: bool) -> None:
-        scheme, separator, rest = address.partition("://")
-        if not separator:
-            scheme, rest = "http", address
-        if scheme == "http" and is_tls_asked_for:
-            scheme = "https"
-        if scheme not in ("http", "https", "unix"):
-            raise BadRequest(f"Error connecting to the agent: -http-addr {address}: unknown protocol scheme {scheme!r}", field="http-addr")
-        self.is_tls = scheme == "https"
-        self.socket_path = rest if scheme == "unix" else ""
-        parts = urlsplit("//localhost" if self.socket_path else f"//{rest}")
-        try:
-            self.host, port = parts.hostname or "", parts.port
-        except ValueError as error:
-            raise BadRequest(f"Error connecting to the agent: -http-addr {address}: {error}", field="http-addr") from None
-        if not self.host:
-            raise BadRequest(f"Error connecting to the agent: -http-addr {address}: no host in it", field="http-addr")
-        self.port = port or (443 if self.is_tls else 80)
-        self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
-        self.authority = f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-        self.url = address if self.socket_path else f"{scheme}://{self.authority}{self.prefix}"
-        self._context: Any = None
-        self._server_name = ""
 
-    def use_tls(self, *, ca_file: str, ca_path: str, certificate: str, key: str, server_name: str, is_verified: bool) -> None:
-        from rostra.common.client_tls import client_context
+def _hint(token_source: str) -> str:
+    if token_source:
+        return f"Results may be hidden: the token from {token_source} may not read all of them."
+    return "Results may be hidden: no token was given (-token, CONSUL_HTTP_TOKEN), and the agent's own may not read all of them."
 
-        try:
-            self._context = client_context(is_verified=is_verified, ca_file=ca_file, ca_path=ca_path)
-            if certificate:
-                self._context.load_cert_chain(certificate, key or None)
-        except OSError as error:
-            files = ", ".join(name for name in (ca_file, ca_path, certificate, key) if name)
-            raise BadRequest(f"Error connecting to the agent: cannot load the TLS files {files}: {_reason(error)}") from error
-        self._server_name = server_name
 
-    def connect(self, timeout_s: float | None) -> http_wire.Connection:
-        if self.socket_path:
-            plain = socket.socket(socket.AF_UNIX)
-            plain.settimeout(timeout_s)
-            try:
-                plain.connect(self.socket_path)
-            except OSError:
-                plain.close()
-                raise
-        else:
-            # As bytes, a host is not put through IDNA, whose tables take 2 ms to import.
-            host: Any = self.host.encode() if self.host.isascii() else self.host
-            plain = socket.create_connection((host, self.port), timeout_s)
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if self._context is None:
-            return http_wire.Connection(plain)
-        return http_wire.Connection(self._context.wrap_socket(plain, server_hostname=self._server_name or self.host))
-
-    def advice(self, error: OSError) -> str:
-        """What to check, by what happened."""
-        if isinstance(error, (ConnectionRefusedError, FileNotFoundError)):
-            return "is the agent running there? -http-addr or CONSUL_HTTP_ADDR says where to look"
-        if type(error).__module__ == "ssl":
-            return "does that port speak HTTPS, with a certificate that fits -ca-file and -tls-server-name?"
-        return "check the address (-http-addr, CONSUL_HTTP_ADDR) and the agent's log"
+def _advice(error: OSError) -> str:
+    """What to check, by what happened."""
+    if isinstance(error, (ConnectionRefusedError, FileNotFoundError)):
+        return "is the agent running there? -http-addr or CONSUL_HTTP_ADDR says where to look"
+    if type(error).__module__ == "ssl":
+        return "does that port speak HTTPS, with a certificate that fits -ca-file and -tls-server-name?"
+    return "check the address (-http-addr, CONSUL_HTTP_ADDR) and the agent's log"
 
 
 def _failed(doing: str) -> str:
@@ -270,7 +242,3 @@ def _failed(doing: str) -> str:
 
 def _reason(error: OSError) -> str:
     return (error.strerror or str(error) or type(error).__name__).lower()
-
-
-def _says_yes(text: str) -> bool:
-    return text.lower() not in ("", "0", "f", "false")

@@ -25,10 +25,12 @@ docs/guides/python.md has more.
 ``watching``    blocking queries
 ``http``        requests, and which of them are tried again
 ``pool``        connections that are kept; ``connection`` is one of them
-``settings``    where the agent is, and TLS
+``settings``    address, token and TLS, also of the commands
 """
 
-from rostra.client.client import Client
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from rostra.client.errors import (
     BadAnswer,
     BadSetting,
@@ -41,21 +43,36 @@ from rostra.client.errors import (
     OutcomeUnknown,
     Refused,
 )
-from rostra.client.values import (
-    CRITICAL,
-    PASSING,
-    WARNING,
-    Check,
-    CheckResult,
-    Entry,
-    Instance,
-    KeyChange,
-    Known,
-    Node,
-    Service,
-    ServiceChange,
-    Status,
-)
+
+if TYPE_CHECKING:
+    from rostra.client.client import Client
+    from rostra.client.values import (
+        CRITICAL,
+        PASSING,
+        WARNING,
+        Check,
+        CheckResult,
+        Entry,
+        Instance,
+        KeyChange,
+        Known,
+        Node,
+        Service,
+        ServiceChange,
+        Status,
+    )
+else:
+
+    def __getattr__(name: str) -> object:
+        """Imports these names at their first use. The commands need only ``settings``, and ``values`` is slow to import."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        globals()[name] = getattr(import_module("rostra.client.client" if name == "Client" else "rostra.client.values"), name)
+        return globals()[name]
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})
+
 
 __all__ = [
     "CRITICAL",

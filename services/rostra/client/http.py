@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import random
 import ssl
-from base64 import b64encode
 from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -116,7 +115,8 @@ class Http:
         try:
             async with self._connections().connection(is_blocking=is_blocking) as connection:
                 call.may_be_done, call.failure = True, "no answer in time"
-                answer = await connection.exchange(call.method, call.target, self._headers(), call.body, self._settings.answer_size_max)
+                headers = self._settings.headers(self._token)
+                answer = await connection.exchange(call.method, call.target, headers, call.body, self._settings.answer_size_max)
         except ssl.SSLCertVerificationError as error:
             raise NotReachable(f"{call.name}: {self._agent.url}: wrong certificate: {error.verify_message}") from error
         except (OSError, EOFError) as error:
@@ -139,14 +139,6 @@ class Http:
         if self._pool is None or self._pool.loop is not asyncio.get_running_loop():
             self._pool = Pool(lambda: Connection.open(self._settings, self._tls))
         return self._pool
-
-    def _headers(self) -> Mapping[str, str]:
-        headers = {"Host": self._agent.authority}
-        if self._token:
-            headers["X-Consul-Token"] = self._token
-        if credentials := self._settings.basic_auth():
-            headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
-        return headers
 
     def _has_new_token(self) -> bool:
         """Whether the token's file has changed since it was read."""

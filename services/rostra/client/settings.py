@@ -1,13 +1,12 @@
-"""Where the agent is and how to speak to it: arguments of ``Client``, else the environment variables that Consul's and rostra's commands
-read (``CONSUL_HTTP_ADDR`` and so on)."""
+"""Where the agent is and how to speak to it: arguments of ``Client`` or flags of a command, else Consul's environment variables
+(``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``dataclasses``."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from binascii import b2a_base64
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
-from functools import cached_property
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, urlsplit
 
@@ -19,41 +18,68 @@ if TYPE_CHECKING:
 ADDRESS: Final = "127.0.0.1:8500"
 
 
-@dataclass(frozen=True, kw_only=True)
 class Settings:
-    """An empty field means that of the environment, and without one the default. An argument goes before a variable, and a token in a file
-    before one that is given."""
+    """An argument goes before its variable. Raises ``BadSetting`` for an invalid address."""
 
-    address: str = ""
-    token: str = field(default="", repr=False)
-    token_file: str = ""
-    datacenter: str = ""
-    timeout: float
-    answer_size_max: int
-    ca_file: str = ""
-    ca_path: str = ""
-    client_cert: str = ""
-    client_key: str = ""
-    tls_server_name: str = ""
-    environ: Mapping[str, str] = field(default_factory=lambda: os.environ, repr=False)
+    def __init__(
+        self,
+        address: str = "",
+        *,
+        token: str = "",
+        token_file: str = "",
+        datacenter: str = "",
+        ca_file: str = "",
+        ca_path: str = "",
+        client_cert: str = "",
+        client_key: str = "",
+        tls_server_name: str = "",
+        timeout: float = 0.0,
+        answer_size_max: int = 0,
+        environ: Mapping[str, str] = os.environ,
+    ) -> None:
+        self.address = address or environ.get("CONSUL_HTTP_ADDR") or ADDRESS
+        self.agent = Agent(self.address, is_tls_asked_for=_says_yes(environ.get("CONSUL_HTTP_SSL", "")))
+        self.datacenter = datacenter
+        self.timeout = timeout
+        self.answer_size_max = answer_size_max
+        self.ca_file = ca_file or environ.get("CONSUL_CACERT", "")
+        self.ca_path = ca_path or environ.get("CONSUL_CAPATH", "")
+        self.client_cert = client_cert or environ.get("CONSUL_CLIENT_CERT", "")
+        self.client_key = client_key or environ.get("CONSUL_CLIENT_KEY", "")
+        self.server_name = tls_server_name or environ.get("CONSUL_TLS_SERVER_NAME") or self.agent.host
+        self._token_arguments = [("token_file", token_file), ("token", token)]
+        self._environ = environ
 
-    @cached_property
-    def agent(self) -> Agent:
-        address = self.address or self.environ.get("CONSUL_HTTP_ADDR") or ADDRESS
-        return Agent.of(address, is_tls_asked_for=_says_yes(self.environ.get("CONSUL_HTTP_SSL", "")))
+    def find_token(self, read_file: Callable[[str], str], *, is_any_file_first: bool) -> tuple[str, str]:
+        """Returns the token, and the name of its argument or variable. Both are empty if there is none. An empty file counts as none.
+
+        ``is_any_file_first`` decides between the argument ``token`` and ``CONSUL_HTTP_TOKEN_FILE``. The commands take the file, as Consul's
+        do. ``Client`` takes the argument, so that a program can use several tokens whatever its environment is."""
+        variables = [(name, self._environ.get(name, "")) for name in ("CONSUL_HTTP_TOKEN_FILE", "CONSUL_HTTP_TOKEN")]
+        if is_any_file_first:
+            sources = [given if given[1] else variable for given, variable in zip(self._token_arguments, variables, strict=True)]
+        else:
+            sources = self._token_arguments + variables
+        for name, value in sources:
+            if token := read_file(value) if value and name.lower().endswith("file") else value:
+                return token, name
+        return "", ""
 
     def read_token(self) -> str:
-        """Reads the file again each time: tokens are replaced while programs run."""
-        for path, text in ((self.token_file, self.token), (self._variable("TOKEN_FILE"), self._variable("TOKEN"))):
-            token = _content(path) if path else ""
-            if token := token or text:
-                if not token.isprintable() or not token.isascii():
-                    raise BadSetting("token: it has a line end or another character that no token has")
-                return token
-        return ""
+        """The token of a program. Reads the file again each time: tokens are replaced while programs run."""
+        token, _ = self.find_token(_content, is_any_file_first=False)
+        if not token.isprintable() or not token.isascii():
+            raise BadSetting("token: it has a line end or another character that no token has")
+        return token
 
-    def basic_auth(self) -> str:
-        return self._variable("AUTH")
+    def headers(self, token: str) -> Mapping[str, str]:
+        """The headers of every request."""
+        headers = {"Host": self.agent.authority}
+        if token:
+            headers["X-Consul-Token"] = token
+        if credentials := self._environ.get("CONSUL_HTTP_AUTH"):
+            headers["Authorization"] = f"Basic {b2a_base64(credentials.encode(), newline=False).decode()}"
+        return headers
 
     def tls(self) -> ssl.SSLContext | None:
         """None without TLS. Trusts the given authorities, else those of the system."""
@@ -61,80 +87,53 @@ class Settings:
             return None
         import ssl
 
-        ca_file, ca_path = self.ca_file or self._tls("CACERT"), self.ca_path or self._tls("CAPATH")
-        certificate, key = self.client_cert or self._tls("CLIENT_CERT"), self.client_key or self._tls("CLIENT_KEY")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
-        # As rostra.client_tls, which says why: the same certificates are good on every version of Python, and each given one is trusted.
+        # As rostra.common.client_tls, which says why: the same certificates are good on every version of Python, and each one is trusted.
         context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
-        if not _says_yes(self.environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
+        if not _says_yes(self._environ.get("CONSUL_HTTP_SSL_VERIFY", "true")):
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         try:
-            if ca_file:
-                context.load_verify_locations(ca_file)
-            for path in _files(ca_path):
+            if self.ca_file:
+                context.load_verify_locations(self.ca_file)
+            for path in _files(self.ca_path):
                 with suppress(OSError):  # other files may be there too
                     context.load_verify_locations(path)
-            if not ca_file and not ca_path:
+            if context.check_hostname and not self.ca_file and not self.ca_path:
                 context.load_default_certs()
-            if certificate:
-                context.load_cert_chain(certificate, key or None)
+            if self.client_cert:
+                context.load_cert_chain(self.client_cert, self.client_key or None)
         except OSError as error:
-            files = ", ".join(filter(None, (ca_file, ca_path, certificate, key)))
-            raise BadSetting(f"cannot load the TLS files {files}: {error.strerror or error}") from error
+            files = ", ".join(filter(None, (self.ca_file, self.ca_path, self.client_cert, self.client_key)))
+            raise BadSetting(f"cannot load the TLS files {files}: {(error.strerror or str(error)).lower()}") from error
         return context
 
-    @property
-    def server_name(self) -> str:
-        """The name that the agent's certificate must have."""
-        return self.tls_server_name or self._tls("TLS_SERVER_NAME") or self.agent.host
 
-    def _variable(self, name: str) -> str:
-        return self.environ.get(f"CONSUL_HTTP_{name}", "")
-
-    def _tls(self, name: str) -> str:
-        return self.environ.get(f"CONSUL_{name}", "")
-
-
-@dataclass(frozen=True)
 class Agent:
-    """Where it listens. ``prefix`` is a path before ``/v1``, for agents behind a proxy."""
+    """Where it listens: ``host:port``, ``http://``, ``https://`` or ``unix://``. ``prefix`` is a path before ``/v1``, for agents behind a
+    proxy. Where TLS is asked for, ``http://`` means ``https://``: a token must not go out in clear text."""
 
-    url: str
-    host: str
-    port: int
-    prefix: str
-    is_tls: bool
-    socket_path: str = ""
-
-    @classmethod
-    def of(cls, address: str, *, is_tls_asked_for: bool = False) -> Agent:
-        """Reads ``host:port``, ``http://``, ``https://`` or ``unix://``. Where TLS is asked for, ``http://`` means ``https://``: a token
-        must not go out in clear text."""
+    def __init__(self, address: str, *, is_tls_asked_for: bool) -> None:
         scheme, separator, rest = address.partition("://")
         if not separator:
             scheme, rest = "http", address
-        if scheme == "unix":
-            return cls(address, "localhost", 80, "", False, rest)
-        if "@" in rest.partition("/")[0]:  # not quoted: it has a password
+        self.socket_path = rest if scheme == "unix" else ""
+        if not self.socket_path and "@" in rest.partition("/")[0]:  # not quoted: it has a password
             raise BadSetting("address: expected HOST:PORT, without a user or password")
-        if scheme not in ("http", "https"):
-            raise BadSetting(f"address {address}: unknown protocol {scheme!r}")
-        is_tls = scheme == "https" or is_tls_asked_for
-        parts = urlsplit(f"//{rest}")
+        if scheme not in ("http", "https", "unix"):
+            raise BadSetting(f"address {address}: unknown protocol scheme {scheme!r}")
+        self.is_tls = scheme == "https" or (scheme == "http" and is_tls_asked_for)
         try:
-            host, port = parts.hostname or "", parts.port or (443 if is_tls else 80)
+            parts = urlsplit("//localhost" if self.socket_path else f"//{rest}")
+            self.host, self.port = parts.hostname or "", parts.port or (443 if self.is_tls else 80)
         except ValueError as error:
             raise BadSetting(f"address {address}: {error}") from None
-        if not host:
-            raise BadSetting(f"address {address}: expected HOST:PORT")
-        prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
-        return cls(f"{'https' if is_tls else 'http'}://{parts.netloc}{prefix}", host, port, prefix, is_tls)
-
-    @property
-    def authority(self) -> str:
-        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        if not self.host:
+            raise BadSetting(f"address {address}: no host in it: expected HOST:PORT")
+        self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+        self.authority = f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        self.url = address if self.socket_path else f"{'https' if self.is_tls else 'http'}://{self.authority}{self.prefix}"
 
 
 def _content(path: str) -> str:

@@ -13,12 +13,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import random
 import socket
 import uuid
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import cycle
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self
@@ -69,9 +71,9 @@ def registered(
     unique part. ``address`` is where clients reach the program, by default the address from which it reaches the first server: give one if
     that server is on the same machine. ``grace`` is between 3 s and an hour. The checks of the service have no ``http``, ``tcp``, ``grpc``
     or ``ttl``: the program reports their status."""
-    settings = Settings(
+    settings_of = partial(
+        Settings,
         timeout=timeout,
-        answer_size_max=0,  # that of HTTP
         token=token,
         token_file=token_file,
         datacenter=datacenter,
@@ -80,10 +82,8 @@ def registered(
         client_key=client_key,
         tls_server_name=tls_server_name,
     )
-    servers = [servers] if isinstance(servers, str) else servers or settings.environ.get("CONSUL_GRPC_ADDR", SERVER).split(",")
-    ways = [replace(settings, address=server) for server in servers]
-    for way in ways:
-        way.agent  # noqa: B018 (raises BadSetting)
+    servers = [servers] if isinstance(servers, str) else servers or os.environ.get("CONSUL_GRPC_ADDR", SERVER).split(",")
+    ways = [settings_of(server) for server in servers]
     own_id = str(uuid.uuid4())
     node = node or f"{socket.gethostname().partition('.')[0]}-{own_id[:8]}"
     return Registration(Program(own_id, node, address, grace, service, results_of(service)), ways)

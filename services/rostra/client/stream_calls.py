@@ -68,8 +68,7 @@ class Server:
     def _credentials(self) -> grpc.ChannelCredentials:
         """Reads the files for each connection: certificates are replaced while programs run."""
 
-        def content(path: str, variable: str) -> bytes | None:
-            path = path or self._settings.environ.get(variable, "")
+        def content(path: str) -> bytes | None:
             if not path:
                 return None
             try:
@@ -78,11 +77,8 @@ class Server:
             except OSError as error:
                 raise BadSetting(f"cannot read the TLS file {path}: {error.strerror}") from None
 
-        return grpc.ssl_channel_credentials(
-            content(self._settings.ca_file, "CONSUL_CACERT"),
-            content(self._settings.client_key, "CONSUL_CLIENT_KEY"),
-            content(self._settings.client_cert, "CONSUL_CLIENT_CERT"),
-        )
+        settings = self._settings
+        return grpc.ssl_channel_credentials(content(settings.ca_file), content(settings.client_key), content(settings.client_cert))
 
 
 class Connection:

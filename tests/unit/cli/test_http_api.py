@@ -95,6 +95,13 @@ def test_a_name_in_a_path_is_escaped(agent: FakeAgent) -> None:
     assert api(f"http://{agent.address}/").get(path_of("catalog", "node", "a/b? é"), DOING, dict) == {}
 
 
+@pytest.mark.parametrize("scheme", ["", "http://"])
+def test_a_user_and_a_password_in_the_address_are_ignored(agent: FakeAgent, scheme: str) -> None:
+    agent.answers["GET /v1/x"] = []
+    assert api(f"{scheme}user:secret@{agent.address}").get("/v1/x", DOING, list) == []
+    assert "Authorization" not in agent.requests[0].headers
+
+
 def test_an_address_may_have_a_path_before_the_api(agent: FakeAgent) -> None:
     agent.answers["GET /prefix/v1/x"] = []
     assert api(f"http://{agent.address}/prefix").get("/v1/x", DOING, list) == []

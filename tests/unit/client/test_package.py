@@ -23,11 +23,20 @@ def modules_after(code: str) -> set[str]:
 
 def test_the_import_is_quick_and_takes_nothing_but_the_standard_library() -> None:
     """Time itself would say more about the machine."""
-    imported = modules_after("import rostra.client") - modules_after("pass")
+    imported = modules_after("from rostra.client import *") - modules_after("pass")
     assert {name.partition(".")[0] for name in imported} & SLOW == set()
     used = modules_after("import rostra.client.sync; rostra.client.sync.Client()") - modules_after("pass")
     assert {name.partition(".")[0] for name in used} <= {*sys.stdlib_module_names, "rostra"}
     assert {name for name in used if name.startswith("rostra") and not name.startswith("rostra.client")} == {"rostra", "rostra.version"}
+
+
+def test_the_commands_import_only_the_settings_and_the_errors() -> None:
+    imported = {name for name in modules_after("import rostra.cli.http_api") if name.startswith("rostra.client.")}
+    assert imported == {"rostra.client.settings", "rostra.client.errors"}
+
+
+def test_the_package_lists_its_names_before_they_are_imported() -> None:
+    modules_after("import rostra.client as c; assert set(c.__all__) <= set(dir(c)) and not hasattr(c, 'nothing')")
 
 
 def test_the_synchronous_client_has_every_method_with_the_same_parameters() -> None:

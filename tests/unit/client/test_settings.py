@@ -21,22 +21,22 @@ from .small_agent import SmallAgent, answer, small_agent
     [
         ("", "http://127.0.0.1:8500", "127.0.0.1:8500"),
         ("agent:8500", "http://agent:8500", "agent:8500"),
-        ("http://agent", "http://agent", "agent:80"),
-        ("https://agent/consul/", "https://agent/consul", "agent:443"),
+        ("http://agent", "http://agent:80", "agent:80"),
+        ("https://agent/consul/", "https://agent:443/consul", "agent:443"),
         ("[::1]:8500", "http://[::1]:8500", "[::1]:8500"),
         ("unix:///run/agent.sock", "unix:///run/agent.sock", "localhost:80"),
     ],
 )
 def test_an_address_has_the_forms_of_the_commands(address: str, url: str, authority: str) -> None:
-    agent = Settings(address=address, timeout=1.0, answer_size_max=1, environ={}).agent
+    agent = Settings(address, environ={}).agent
     assert (agent.url, agent.authority) == (url, authority)
 
 
 @pytest.mark.parametrize(
     ("address", "complaint"),
     [
-        ("ftp://agent", "address ftp://agent: unknown protocol 'ftp'"),
-        (":8500", "address :8500: expected HOST:PORT"),
+        ("ftp://agent", "address ftp://agent: unknown protocol scheme 'ftp'"),
+        (":8500", "address :8500: no host in it: expected HOST:PORT"),
         ("agent:web", "address agent:web: Port could not be cast"),
         ("http://user:secret@agent", "expected HOST:PORT"),
     ],
@@ -62,6 +62,25 @@ async def test_variables_are_those_of_the_commands_and_arguments_go_before_them(
     first, second = agent.requests
     assert (first.headers["x-consul-token"], first.headers["authorization"]) == ("from file", "Basic dXNlcjpzZWNyZXQ=")
     assert (second.headers["x-consul-token"], second.target) == ("mine", "/consul/v1/catalog/nodes?dc=dc2")
+
+
+@pytest.mark.parametrize(
+    ("given", "variables", "of_client", "of_commands"),
+    [
+        ({"token": "a"}, {"CONSUL_HTTP_TOKEN_FILE": "b"}, ("a", "token"), ("in b", "CONSUL_HTTP_TOKEN_FILE")),
+        ({"token": "a", "token_file": "b"}, {"CONSUL_HTTP_TOKEN_FILE": "c"}, ("in b", "token_file"), ("in b", "token_file")),
+        ({"token": "a", "token_file": "empty"}, {"CONSUL_HTTP_TOKEN": "b"}, ("a", "token"), ("a", "token")),
+        ({"token_file": "empty"}, {"CONSUL_HTTP_TOKEN_FILE": "b"}, ("in b", "CONSUL_HTTP_TOKEN_FILE"), ("", "")),
+        ({}, {"CONSUL_HTTP_TOKEN": "a"}, ("a", "CONSUL_HTTP_TOKEN"), ("a", "CONSUL_HTTP_TOKEN")),
+    ],
+)
+def test_the_client_prefers_its_argument_and_the_commands_prefer_any_file(given, variables, of_client, of_commands) -> None:
+    def read(path: str) -> str:
+        return "" if path == "empty" else f"in {path}"
+
+    settings = Settings(**given, environ=variables)
+    assert settings.find_token(read, is_any_file_first=False) == of_client
+    assert settings.find_token(read, is_any_file_first=True) == of_commands
 
 
 @pytest.mark.parametrize(
