@@ -13,6 +13,7 @@ from rostra.cli.http_api import NOT_FOUND, OK, Api, Query, path_of
 from rostra.errors import BadRequest, NotFound
 
 ID_LENGTH = 36
+SHOWN_LENGTH = 8
 ANONYMOUS = "00000000-0000-0000-0000-000000000002"
 """The accessor ID of the token that stands for requests without one; the commands also take ``anonymous``."""
 
@@ -52,10 +53,10 @@ class AccessObjects:
         return found
 
     def read(self, key: str) -> Object:
-        answer = self._api.ask("GET", self._path(key), f'reading {self._kind.name} "{key}"', accepted=(OK, NOT_FOUND))
+        answer = self._api.ask("GET", self._path(key), f'reading {self._kind.name} "{self._shown(key)}"', accepted=(OK, NOT_FOUND))
         if answer.status == NOT_FOUND:
             field = "name" if self._kind.key == "Name" else "ID"
-            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{key}"')
+            raise NotFound(f'{self._kind.name.capitalize()} not found with {field} "{self._shown(key)}"')
         found: Object = json.loads(answer.body)
         return found
 
@@ -64,13 +65,13 @@ class AccessObjects:
 
     def update(self, key: str, body: Object) -> Object:
         """Replaces the whole object."""
-        return self._write(self._path(key), f'updating {self._kind.name} "{key}"', body)
+        return self._write(self._path(key), f'updating {self._kind.name} "{self._shown(key)}"', body)
 
     def clone(self, key: str, body: Object) -> Object:
         return self._write(self._path(key) + "/clone", f"cloning {self._kind.name}", body)
 
     def delete(self, key: str) -> None:
-        self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{key}"')
+        self._api.change("DELETE", self._path(key), f'deleting {self._kind.name} "{self._shown(key)}"')
 
     def whole_id(self, text: str) -> str:
         """The ID that begins with the text. Only this one may begin so."""
@@ -78,7 +79,8 @@ class AccessObjects:
             return ANONYMOUS
         if len(text) == ID_LENGTH:
             return text
-        return self._only((item for item in self._found() if item[self._kind.key].startswith(text)), f"ID with prefix: {text}")
+        items = (item for item in self._found() if item[self._kind.key].startswith(text))
+        return self._only(items, f"ID with prefix: {self._shown(text)}")
 
     def id_of(self, name: str) -> str:
         """The ID of the object with this name. Two names never differ only in case."""
@@ -98,6 +100,10 @@ class AccessObjects:
     @property
     def _determining(self) -> str:
         return f"determining {self._kind.name} ID"
+
+    def _shown(self, key: str) -> str:
+        """The key for an error. Of the ID of a token only the beginning is shown: the user may have given the secret by mistake."""
+        return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH else key
 
     def _path(self, key: str) -> str:
         return path_of("acl", self._kind.path, key)

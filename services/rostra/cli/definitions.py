@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rostra.cli.output import reason_of
 from rostra.common.document import Node, SyntaxProblem, Table, read_hcl, read_json
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, ConfigError
@@ -31,7 +32,7 @@ def read_services(paths: Sequence[str]) -> list[Registration]:
         except SyntaxProblem as problem:
             problems.append(f"{path}:{problem.line}:{problem.column}: {problem}")
         except OSError as error:
-            problems.append(f"{path}: {(error.strerror or str(error)).lower()}")
+            problems.append(f"{path}: {reason_of(error)}")
         except ValueError as error:
             problems.append(f"{path}: {error}")
     if problems:

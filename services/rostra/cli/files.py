@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO
 
+from rostra.cli.output import reason_of
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict, Unavailable
 
@@ -22,7 +23,7 @@ def write_new(path: str, data: bytes, mode: int) -> None:
     except FileExistsError:
         raise Conflict(f"{path} already exists.") from None
     except OSError as error:
-        raise Unavailable(f"Error writing {path}: {(error.strerror or str(error)).lower()}") from None
+        raise Unavailable(f"Error writing {path}: {reason_of(error)}") from None
 
 
 @contextmanager
@@ -45,7 +46,7 @@ def replacing(path: str) -> Iterator[IO[bytes]]:
             os.unlink(scratch)
             raise
     except OSError as error:
-        raise Unavailable(f"Error writing {path}: {(error.strerror or str(error)).lower()}") from None
+        raise Unavailable(f"Error writing {path}: {reason_of(error)}") from None
 
 
 def data_of(argument: str, doing: str = "Error!") -> bytes:
@@ -59,7 +60,7 @@ def data_of(argument: str, doing: str = "Error!") -> bytes:
         with open(argument[1:], "rb") as file:
             return file.read()
     except OSError as error:
-        raise BadRequest(f"{doing} Failed to read file: open {argument[1:]}: {(error.strerror or str(error)).lower()}") from None
+        raise BadRequest(f"{doing} Failed to read file: open {argument[1:]}: {reason_of(error)}") from None
 
 
 def text_of(argument: str, what: str) -> str:

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from rostra.cli import http_wire
-from rostra.cli.output import complain
+from rostra.cli.output import complain, reason_of
 from rostra.client.errors import BadSetting
 from rostra.client.settings import Settings
 from rostra.common.text_files import decode
@@ -201,7 +201,7 @@ class Api:
         try:
             yield
         except OSError as error:
-            raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {_reason(error)}; {_advice(error)}") from error
+            raise Unavailable(f"{_failed(doing)}: {self._agent.url}: {reason_of(error)}; {_advice(error)}") from error
         except http_wire.NotHttp as error:
             raise Unavailable(f"{_failed(doing)}: {self._agent.url} does not speak HTTP ({error})") from error
 
@@ -216,7 +216,7 @@ def _read_token_file(path: str) -> str:
         with open(path, "rb") as file:
             return decode(file.read()).strip()
     except OSError as error:
-        raise BadRequest(f"{_CONNECTING}: cannot read the token file {path}: {_reason(error)}", field="token-file") from error
+        raise BadRequest(f"{_CONNECTING}: cannot read the token file {path}: {reason_of(error)}", field="token-file") from error
     except ValueError as error:
         raise BadRequest(f"{_CONNECTING}: the token file {path} is {error}", field="token-file") from None
 
@@ -238,7 +238,3 @@ def _advice(error: OSError) -> str:
 
 def _failed(doing: str) -> str:
     return doing if doing[:1].isupper() else f"Error {doing}"
-
-
-def _reason(error: OSError) -> str:
-    return (error.strerror or str(error) or type(error).__name__).lower()

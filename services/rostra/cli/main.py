@@ -8,16 +8,16 @@ and alone it lists both. Exit codes are those of ``rostra.cli.exits``; without a
 
 from __future__ import annotations
 
+import errno
 import importlib
+import io
 import os
 import sys
 from collections.abc import Callable, Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import HELP_FLAGS, HelpAsked, did_you_mean
-from rostra.cli.missing import MISSING, missing
 from rostra.cli.output import complain
-from rostra.cli.streams import WRITE_ERRORS, give_up_output, open_streams
 from rostra.common.terminal import width
 from rostra.errors import RostraError
 
@@ -117,6 +117,19 @@ TOOLS = {
     "version": "Show the version",
     "xds bootstrap": "Print the configuration with which gRPC programs find services by xds:///NAME",
 }
+MISSING = {
+    "config": "configuration entries",
+    "connect": "the service mesh",
+    "debug": "debugging archives",
+    "exec": "remote execution",
+    "intention": "the service mesh",
+    "peering": "cluster peering",
+    "resource": "resources",
+    "services export": "cluster peering",
+    "services exported-services": "cluster peering",
+    "troubleshoot": "the service mesh",
+}
+"""Consul's commands that this version lacks, each with its feature as the HTTP API calls it."""
 ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; rostra acl -h lists the commands"
 """Stands for the many ``acl`` commands in the overview."""
 COMMANDS = {**CLIENTS, **TOOLS}
@@ -124,12 +137,14 @@ COMMANDS = {**CLIENTS, **TOOLS}
 WIDTH = 120
 """Of help that goes to a file."""
 WORDS_MAX = max(command.count(" ") for command in COMMANDS) + 1
+WRITE_ERRORS = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF})
+"""How writing to a file fails that is open: such errors name no file."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command line (``sys.argv`` by default); the exit code."""
     arguments = list(sys.argv[1:] if argv is None else argv)
-    open_streams()
+    _open_streams()
     try:
         code = dispatch(arguments)
         sys.stdout.flush()
@@ -142,15 +157,33 @@ def main(argv: Sequence[str] | None = None) -> int:
         complain(f"rostra: not UTF-8: {error.object!a}" if isinstance(error, UnicodeEncodeError) else f"rostra: {error}")
         return exits.FAILED
     except BrokenPipeError:
-        give_up_output()
+        _give_up_output()
         return exits.BROKEN_PIPE
     except OSError as error:
         if error.filename is None and error.errno not in WRITE_ERRORS:
             raise
         complain(f"rostra: {error.filename or 'cannot write'}: {error.strerror}")
-        give_up_output()
+        _give_up_output()
         return exits.FAILED
     return code
+
+
+def _open_streams() -> None:
+    """Gives the process streams that can be used. One that is closed (``>&-``) becomes the null device, and its number is taken before a
+    socket gets it. What a terminal cannot show is written as an escape."""
+    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
+        stream = getattr(sys, name)
+        if stream is None:
+            setattr(sys, name, open(os.devnull, mode, encoding="utf-8"))  # noqa: SIM115 (until the process ends)
+        elif name == "stdout" and isinstance(stream, io.TextIOWrapper) and stream.errors in ("strict", "surrogateescape"):
+            stream.reconfigure(errors="backslashreplace")
+
+
+def _give_up_output() -> None:
+    """Drops what is still to be written, so that the interpreter's last flush is quiet."""
+    null = os.open(os.devnull, os.O_WRONLY)
+    os.dup2(null, sys.stdout.fileno())
+    os.close(null)
 
 
 def dispatch(arguments: Sequence[str]) -> int:
@@ -222,9 +255,10 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
             usage += f"\n\nWith flags, rostra {written} runs the role of that name: rostra {written} -data-dir data"
         print(usage, file=sys.stdout if asks_for_help else sys.stderr)
         return exits.OK if asks_for_help else exits.FAILED
-    if text := missing(words):
-        complain(text)
-        return exits.FAILED if group else exits.NO_COMMAND
+    for command in (" ".join(words[:2]), words[0]):
+        if command in MISSING:
+            complain(f"rostra {command}: this version of rostra does not have {MISSING[command]} yet")
+            return exits.FAILED if group else exits.NO_COMMAND
     known = group or {command.split()[0] for command in (*COMMANDS, *SERVERS)}
     written = written if group else words[0]
     help_of = f"rostra {words[0]} -h" if group else "rostra -h"

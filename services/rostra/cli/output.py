@@ -122,13 +122,18 @@ def complain(message: str) -> None:
         print(_harmless(message) if sys.stderr.isatty() else message, file=sys.stderr)
 
 
+def reason_of(error: OSError) -> str:
+    """The reason in lower case, as Consul's messages have it."""
+    return (error.strerror or str(error) or type(error).__name__).lower()
+
+
 @contextmanager
 def opened(path: str, what: str) -> Iterator[IO[bytes]]:
     """A file that a command reads. Raises ``BadRequest`` in Consul's words where it cannot be opened."""
     try:
         file = open(path, "rb")  # noqa: SIM115 (closed below, once the caller is done)
     except OSError as error:
-        raise BadRequest(f"Error opening {what}: open {path}: {(error.strerror or str(error)).lower()}") from None
+        raise BadRequest(f"Error opening {what}: open {path}: {reason_of(error)}") from None
     with file:
         yield file
 

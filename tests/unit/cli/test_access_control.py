@@ -56,6 +56,18 @@ def test_a_denied_request_is_explained_by_its_rule(rostra: Rostra, agent: FakeAg
     assert SECRET not in outcome.err
 
 
+@pytest.mark.parametrize("verb", ["read", "update", "clone", "delete"])
+@pytest.mark.parametrize("given", [SECRET, SECRET + " "])
+@pytest.mark.parametrize("status", [403, 404])
+def test_an_error_does_not_repeat_a_secret_that_is_given_as_an_id(rostra: Rostra, agent: FakeAgent, verb, given, status) -> None:
+    agent.answers["GET /v1/acl/tokens"] = [TOKEN]
+    for request in (f"GET /v1/acl/token/{SECRET}", f"DELETE /v1/acl/token/{SECRET}", f"PUT /v1/acl/token/{SECRET}/clone"):
+        agent.answers[request] = (status, "ACL not found")
+    outcome = rostra("acl", "token", verb, "-accessor-id", given)
+    assert outcome.code == exits.FAILED
+    assert SECRET[8:] not in outcome.err
+
+
 def test_a_request_that_the_default_policy_allows_is_explained(rostra: Rostra, agent: FakeAgent) -> None:
     agent.answers[EXPLAIN] = {"Allowed": True, "Decisions": [BY_DEFAULT]}
     outcome = rostra("acl", "explain", "GET", "/v1/operator/raft/configuration")

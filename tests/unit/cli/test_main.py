@@ -11,8 +11,7 @@ from collections.abc import Sequence
 import pytest
 
 from rostra.cli import exits
-from rostra.cli.main import COMMANDS, SERVERS
-from rostra.cli.missing import MISSING
+from rostra.cli.main import COMMANDS, MISSING, SERVERS
 
 from .conftest import FakeAgent, Rostra
 

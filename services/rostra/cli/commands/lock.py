@@ -23,7 +23,7 @@ from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.key_store import KeyStore
 from rostra.cli.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined
-from rostra.cli.output import complain
+from rostra.cli.output import complain, reason_of
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
@@ -245,7 +245,7 @@ def _run(options: Namespace, events: Events, renewal: Renewal, signals: Signals,
         child = Child(command, {"CONSUL_LOCK_HELD": "true"}, stdin=None if options.pass_stdin else subprocess.DEVNULL)
     except OSError as error:
         say("Child terminated, releasing lock")
-        complain(f"Error starting handler: {command[0]}: {(error.strerror or str(error)).lower()}")
+        complain(f"Error starting handler: {command[0]}: {reason_of(error)}")
         return failed
     with child:
         _in_thread(_report_end, child, events)

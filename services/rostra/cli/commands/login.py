@@ -12,6 +12,7 @@ from rostra.cli.access_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api
+from rostra.cli.output import reason_of
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest
 
@@ -49,7 +50,7 @@ def _credentials(path: str) -> str:
     try:
         text = decode(Path(path).read_bytes()).strip()
     except OSError as error:
-        raise BadRequest(f"open {path}: {(error.strerror or str(error)).lower()}", field="bearer-token-file") from None
+        raise BadRequest(f"open {path}: {reason_of(error)}", field="bearer-token-file") from None
     except ValueError as error:
         raise BadRequest(f"{path}: {error}", field="bearer-token-file") from None
     if not text:

@@ -11,7 +11,7 @@ from typing import IO
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import Progress
+from rostra.cli.output import Progress, reason_of
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot
 from rostra.errors import BadRequest, RostraError, Unavailable
 
@@ -63,7 +63,7 @@ def _written_whole(path: str) -> Iterator[IO[bytes]]:
     except RostraError:
         raise
     except OSError as error:
-        raise Unavailable(f"Error saving snapshot: {path}: {(error.strerror or str(error)).lower()}") from None
+        raise Unavailable(f"Error saving snapshot: {path}: {reason_of(error)}") from None
     finally:
         if scratch:
             with suppress(OSError):

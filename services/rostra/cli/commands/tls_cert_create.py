@@ -10,6 +10,7 @@ from pathlib import Path
 from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Parser
+from rostra.cli.output import reason_of
 from rostra.errors import BadRequest
 
 KINDS = ("server", "client", "cli")
@@ -79,7 +80,7 @@ def _read(what: str, path: str) -> bytes:
     try:
         return Path(path).read_bytes()
     except OSError as error:
-        raise BadRequest(f"Error reading {what}: open {path}: {(error.strerror or str(error)).lower()}") from None
+        raise BadRequest(f"Error reading {what}: open {path}: {reason_of(error)}") from None
 
 
 def _free_names(prefix: str) -> tuple[str, str]:

@@ -17,7 +17,7 @@ from rostra.cli import exits
 from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_json
+from rostra.cli.output import complain, print_json, reason_of
 from rostra.cli.watch_types import TYPES, Documents, View, type_of
 from rostra.errors import RostraError
 
@@ -93,7 +93,7 @@ def _handle(command: Sequence[str], answer: Any, index: int) -> int:
     try:
         child = Child(command, {"CONSUL_INDEX": str(index)}, stdin=subprocess.PIPE)
     except OSError as error:
-        complain(f"Error starting handler: {command[0]}: {(error.strerror or str(error)).lower()}")
+        complain(f"Error starting handler: {command[0]}: {reason_of(error)}")
         return exits.FAILED
     with child:
         child.feed(document.encode())
