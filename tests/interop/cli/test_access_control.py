@@ -275,6 +275,7 @@ class Side:
         out, err = (
             UUID.sub(lambda found: self._names.setdefault(found[0], f"#{len(self._names)}"), text) for text in (done.stdout, done.stderr)
         )
+        err = re.sub(r'(deleting token ")[^"]*', r"\1", err)  # rostra shows only the beginning, because it may be a secret
         return comparable(out), OTHERWISE_SAID.sub("", err).strip(), done.returncode
 
 
