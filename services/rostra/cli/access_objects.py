@@ -103,7 +103,7 @@ class AccessObjects:
 
     def _shown(self, key: str) -> str:
         """The key for an error. Of the ID of a token only the beginning is shown: the user may have given the secret by mistake."""
-        return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH else key
+        return key[:SHOWN_LENGTH] + "..." if self._kind is TOKENS and len(key) > SHOWN_LENGTH and key != ANONYMOUS else key
 
     def _path(self, key: str) -> str:
         return path_of("acl", self._kind.path, key)

@@ -229,10 +229,11 @@ def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
 
 
 def function_of(command: str) -> Callable[[Sequence[str]], int]:
-    """The function that runs a command of ``COMMANDS``: ``run`` in the command's module. The commands on prepared queries, and on one kind
-    of object of access control, share a module: ``acl policy read`` is ``run_read`` in ``acl_policy``."""
+    """The function that runs a command of ``COMMANDS``: ``run`` in the command's module. The short commands of a group share a module:
+    ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
-    verb = f"_{words.pop()}" if (words[0], len(words)) in (("acl", 3), ("query", 2)) else ""
+    is_shared = words[0] in ("catalog", "operator", "query", "services") or (words[0], len(words)) == ("acl", 3)
+    verb = f"_{words.pop()}" if is_shared else ""
     function: Callable[[Sequence[str]], int] = getattr(importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}"), f"run{verb}")
     return function
 

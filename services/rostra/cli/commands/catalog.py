@@ -1,7 +1,8 @@
-"""``rostra catalog nodes``."""
+"""``rostra catalog datacenters``, ``nodes`` and ``services``."""
 
 from __future__ import annotations
 
+import sys
 from argparse import Namespace
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -14,9 +15,25 @@ from rostra.cli.output import complain, print_json, print_table
 SHORT_ID_LENGTH = 8
 
 Node = Mapping[str, Any]
+TAGS_GAP = 6
+"""Spaces between the longest name and the tags. Consul also cuts the spaces at the very end of the list."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run_datacenters(arguments: Sequence[str]) -> int:
+    parser = Parser("catalog datacenters", "Lists the datacenters that are known here, nearest first.")
+    add_server_flags(parser)
+    parser.value("format", "json: for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    options = parser.parse(arguments)
+    datacenters = Api(options).get("/v1/catalog/datacenters", "listing datacenters", list)
+    if options.format == "json":
+        print_json(datacenters)
+    else:
+        for datacenter in datacenters:
+            print(datacenter)
+    return exits.OK
+
+
+def run_nodes(arguments: Sequence[str]) -> int:
     parser = Parser("catalog nodes", "Lists the nodes in the catalog of a datacenter, or those that run a service.")
     add_server_flags(parser)
     parser.switch("detailed", "Show whole IDs, all addresses, and metadata.")
@@ -61,3 +78,38 @@ def _detailed(nodes: Sequence[Node]) -> list[list[str]]:
 
 def _pairs(values: Mapping[str, str] | None) -> str:
     return ", ".join(f"{name}={value}" for name, value in sorted((values or {}).items()))
+
+
+def run_services(arguments: Sequence[str]) -> int:
+    parser = Parser("catalog services", "Lists the services in the catalog of a datacenter, or those of one node.")
+    add_server_flags(parser)
+    parser.value("node", "Only services of this node, by name or ID.", metavar="node")
+    parser.values("node-meta", "Only services on nodes with this metadata; may be repeated.", metavar="key=value", convert=key_value)
+    parser.switch("tags", "Show each service's tags beside it.")
+    parser.value("format", "json: names and tags, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    options = parser.parse(arguments)
+    services = dict(sorted(_services(options).items()))
+    if options.format == "json":
+        print_json(services)
+    elif not services:
+        complain("No services match the given query - try expanding your search.")
+    elif options.tags:
+        width = max(map(len, services)) + TAGS_GAP
+        sys.stdout.write("\n".join(name.ljust(width) + ",".join(sorted(tags)) for name, tags in services.items()).rstrip() + "\n")
+    else:
+        print("\n".join(services))
+    return exits.OK
+
+
+def _services(options: Namespace) -> Mapping[str, list[str]]:
+    """Tags by service name."""
+    query = {"node-meta": [f"{key}:{value}" for key, value in options.node_meta]} if options.node_meta else {}
+    api = Api(options)
+    if not options.node:
+        services: Mapping[str, list[str]] = api.get("/v1/catalog/services", "listing services", dict, query)
+        return services
+    node = api.get(path_of("catalog", "node", options.node), "listing services for node", dict, query)
+    found: dict[str, set[str]] = {}
+    for instance in (node.get("Services") or {}).values():
+        found.setdefault(instance["Service"], set()).update(instance["Tags"] or ())
+    return {name: sorted(tags) for name, tags in found.items()}

@@ -1,4 +1,4 @@
-"""``rostra operator autopilot set-config``."""
+"""``rostra operator autopilot``: its settings, and the health of the servers."""
 
 from __future__ import annotations
 
@@ -7,15 +7,39 @@ from collections.abc import Sequence
 from typing import Any
 
 from rostra.cli import exits
-from rostra.cli.commands.operator_autopilot_get_config import PATH
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
+from rostra.cli.output import print_json, print_table
 from rostra.errors import BadRequest, Conflict
 
+PATH = "/v1/operator/autopilot/configuration"
+KEYS = (
+    "CleanupDeadServers",
+    "LastContactThreshold",
+    "MaxTrailingLogs",
+    "MinQuorum",
+    "ServerStabilizationTime",
+    "RedundancyZoneTag",
+    "DisableUpgradeMigration",
+    "UpgradeVersionTag",
+)
 BOOLEANS = {"true": True, "false": False}
+COLOURS = {"leader": "green", "false": "red"}
 
 
-def run(arguments: Sequence[str]) -> int:
+def run_get_config(arguments: Sequence[str]) -> int:
+    parser = Parser("operator autopilot get-config", "Shows how the servers are kept: which are removed, and when a new one votes.")
+    add_server_flags(parser)
+    configuration = Api(parser.parse(arguments)).get(PATH, "querying Autopilot configuration", dict)
+    for key in KEYS:
+        value = configuration.get(key, "")
+        if isinstance(value, bool):
+            value = str(value).lower()
+        print(f"{key} = {value}" if value != "" else f'{key} = ""')
+    return exits.OK
+
+
+def run_set_config(arguments: Sequence[str]) -> int:
     parser = Parser(
         "operator autopilot set-config",
         """
@@ -54,3 +78,26 @@ def _given(options: Namespace) -> dict[str, Any]:
     if not found:
         raise BadRequest("nothing to change: give at least one of the flags that -h lists")
     return found
+
+
+def run_state(arguments: Sequence[str]) -> int:
+    parser = Parser("operator autopilot state", "Shows the servers as the leader sees them, and whether all is well with each.")
+    add_server_flags(parser)
+    parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    options = parser.parse(arguments)
+    state = Api(options).get("/v1/operator/autopilot/state", "getting Autopilot state", dict)
+    if options.format == "json":
+        print_json(state)
+        return exits.OK
+    print(f"Healthy:           {str(state['Healthy']).lower()}")
+    print(f"Failure Tolerance: {state['FailureTolerance']}")
+    print(f"Leader:            {state['Leader']}\n")
+    rows = [["Name", "ID", "Address", "Version", "Status", "Gossip", "Healthy", "Last Contact", "Last Index", "Stable Since"]]
+    servers = sorted(state["Servers"].values(), key=lambda server: server["Name"])
+    for server in servers:
+        keys = ("Name", "ID", "Address", "Version", "Status", "NodeStatus", "Healthy", "LastContact", "LastIndex", "StableSince")
+        rows.append([str(server[key]).lower() if key == "Healthy" else str(server[key]) for key in keys])
+    print_table(rows, COLOURS)
+    if reasons := [f"{server['Name']}: {server['Reason']}" for server in servers if server.get("Reason")]:
+        print("", *reasons, sep="\n")
+    return exits.OK
