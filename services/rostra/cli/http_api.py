@@ -68,8 +68,9 @@ class Api:
         address = given.get("http_addr") or environ.get("CONSUL_HTTP_ADDR", "")
         if "@" in address:  # a user and a password are ignored
             address = re.sub(r"^(https?://)?[^/]*@", r"\1", address)
+        flags: dict[str, Any] = {name: given.get(name) or "" for name in _FLAGS}
         try:
-            self._settings = Settings(address, environ=environ, **{name: given.get(name) or "" for name in _FLAGS})
+            self._settings = Settings(address, environ=environ, **flags)
             self._tls = self._settings.tls()
         except BadSetting as error:
             is_address = str(error).startswith("address")
