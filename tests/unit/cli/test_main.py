@@ -11,14 +11,14 @@ from collections.abc import Sequence
 import pytest
 
 from rostra.cli import exits
-from rostra.cli.main import COMMANDS, SERVERS
-from rostra.cli.missing import MISSING
+from rostra.cli.main import COMMANDS, MISSING, SERVERS
 
 from .conftest import FakeAgent, Rostra
 
 SLOW = {
     "grpc",
     "msgspec",
+    "re2",
     "uvloop",
     "uvicorn",
     "starlette",
