@@ -21,6 +21,8 @@ td.number { text-align: right } .no { color: #b91c1c; font-weight: bold } .yes {
 TITLE: Final = "rostra beside its peers"
 CODE: Final = re.compile("`([^`]+)`")
 HEADS: Final = ("", "rostra", "peer", "ratio", "wanted", "reached", "samples")
+BESIDE: Final = (": p99", ": processor")
+"""Rows whose names end like this are columns of their main row in Markdown."""
 
 
 @dataclass(frozen=True)
@@ -35,12 +37,13 @@ class Result:
 
 @dataclass(frozen=True)
 class Report:
-    """All of a run. ``about`` is the machine and the versions."""
+    """All of a run. ``about`` is the machine and the versions. ``note`` says what has changed since."""
 
     about: dict[str, str]
     quick: bool
     took_s: float
     results: Sequence[Result]
+    note: str = ""
 
 
 def summary(report: Report) -> str:
@@ -58,10 +61,12 @@ def plots(report: Report) -> dict[str, str]:
 
 
 def markdown(report: Report) -> str:
+    """The results, without a title and without the samples."""
     parts = [
-        f"# {TITLE}\n",
         _introduction(report),
-        _table(("", ""), [[f"{what}", value] for what, value in report.about.items()]),
+        "The columns p99 and processor show the latency and the processor time of a request, each with its ratio. Ratios in bold are worse "
+        "than the peer's figure.\n",
+        _table(("", ""), [[what, value] for what, value in report.about.items()]),
     ]
     parts += ["## What falls short\n", "\n".join(f"- {line}" for line in shortcomings(report)) or "Nothing that was asked for.", ""]
     made = plots(report)
@@ -72,8 +77,34 @@ def markdown(report: Report) -> str:
         if f"{result.topic.key}.svg" in made:
             parts.append(f"![{result.topic.title}]({result.topic.key}.svg)\n")
         parts += [f"**Not whole:** `{problem}`\n" for problem in result.problems]
-        parts.append(_table(HEADS, [_cells(row) for row in result.rows]))
+        parts.append(_results(result.rows))
     return "\n".join(parts).rstrip() + "\n"
+
+
+def _results(rows: Sequence[Row]) -> str:
+    by_name = {row.name: row for row in rows}
+    lines = [
+        [*_cells(row)[:3], _ratio(row), *(_beside(by_name.get(row.name + end)) for end in BESIDE), _asked(row)]
+        for row in rows
+        if not any(row.name.endswith(end) and row.name.removesuffix(end) in by_name for end in BESIDE)
+    ]
+    heads = (*HEADS[:4], "p99", "processor", "wanted")
+    used = [number for number in range(len(heads)) if number == 0 or any(line[number] for line in lines)]
+    return _table([heads[number] for number in used], [[line[number] for number in used] for line in lines])
+
+
+def _ratio(row: Row) -> str:
+    if row.ratio is None:
+        return ""
+    ratio = round(row.ratio, 2)
+    return f"**{ratio:.2f}**" if (ratio < 1 if row.more_is_better else ratio > 1) else f"{ratio:.2f}"
+
+
+def _beside(row: Row | None) -> str:
+    if row is None:
+        return ""
+    value = f"{_number(row.value)} {row.unit.removesuffix(' a request')}"
+    return value if row.ratio is None else f"{value} ({_ratio(row)})"
 
 
 def html(report: Report) -> str:
@@ -96,7 +127,8 @@ def html(report: Report) -> str:
 def headlines(report: Report, folder: str) -> str:
     """The table of README.md. The whole report is in ``folder``."""
     table = _table(("", "rostra", "peer", "ratio"), [[title, *_cells(row)[1:4]] for title, row in _headline_rows(report)])
-    return f"{table}\n[All figures]({folder}README.md), with their method and the machine.\n" if folder else table
+    where = f"Measured with rostra {report.about['rostra']} on {report.about['machine']} ([all figures]({folder}README.md))."
+    return f"{table}\n{where} {report.note}".rstrip() + "\n" if folder else table
 
 
 def _code(found: re.Match[str]) -> str:
@@ -123,9 +155,10 @@ def _short(row: Row) -> str:
 def _introduction(report: Report) -> str:
     kind = "in brief (fewer and shorter samples)" if report.quick else "at length"
     return (
-        f"{summary(report)}. Measured {kind} in {report.took_s / 60:.0f} minutes by `python benchmarks/report.py`."
-        " Figures are medians; a ratio is the median of interleaved pairs, ours to the peer's, and the samples are in the last column.\n"
-    )
+        f"{summary(report)}. They were taken {kind} in {report.took_s / 60:.0f} minutes by `python benchmarks/report.py`."
+        " Figures are medians; a ratio is the median of interleaved pairs, ours to the peer's."
+        f" Measured with rostra {report.about['rostra']}. {report.note}"
+    ).rstrip() + "\n"
 
 
 def _plot(result: Result) -> str:

@@ -4,9 +4,10 @@
     python benchmarks/report.py -quick           # fewer and shorter samples: at most 15 minutes
     python benchmarks/report.py -only dns,http   # these topics
     python benchmarks/report.py -consul PATH     # another Consul than the one on PATH
+    python benchmarks/report.py -render          # measures nothing: writes the published pages again from their samples
 
 What each benchmark says goes to standard output as it comes. A topic that fails or takes too long is said to have, and the others go on.
-``-publish`` also puts the table of headlines into README.md, and the report with its plots into docs/benchmarks/.
+``-publish`` also stores the samples in docs/benchmarks/samples.json, and makes the page beside it and the table of README.md from them.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from pathlib import Path
 from typing import Final
 
 import machine
+import msgspec
 import pages
 import rows
 from topics import TOPICS, Topic
@@ -35,6 +37,9 @@ QUICK_S: Final = 15 * 60.0
 QUICK_EACH_S: Final = 300.0
 """For one command, so that a slow one leaves time for the others."""
 END_S: Final = 5.0
+PUBLISHED: Final = "docs/benchmarks/"
+SAMPLES: Final = f"{PUBLISHED}samples.json"
+MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
 
 
 @dataclass
@@ -111,22 +116,42 @@ def path_with(consul: str, folder: Path) -> str:
     return f"{folder}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
 
 
-def publish(text: str, plots: dict[str, str], table: str) -> None:
-    """The report into docs/benchmarks/, its headlines between the markers of README.md."""
-    _save(ROOT / "docs" / "benchmarks", "README.md", text, plots)
-    readme = ROOT / "README.md"
-    marked = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
-    before = readme.read_text()
-    if not marked.search(before):
-        raise SystemExit("README.md has no markers for the table")
-    readme.write_text(marked.sub(lambda found: f"{found[1]}\n{table}\n{found[2]}", before))
+def write_samples(report: pages.Report, path: Path) -> None:
+    """Writes JSON with one row on each line. A topic is stored by its key."""
+    stored = msgspec.to_builtins(report)
+    for result in stored["results"]:
+        result["topic"] = result["topic"]["key"]
+    path.write_bytes(re.sub(rb'(?=\{"(name|topic)":)', b"\n", msgspec.json.encode(stored)) + b"\n")
 
 
-def _save(folder: Path, name: str, text: str, plots: dict[str, str]) -> None:
+def read_samples(path: Path) -> pages.Report:
+    stored = msgspec.json.decode(path.read_bytes())
+    for result in stored["results"]:
+        result["topic"] = msgspec.to_builtins(choose(result["topic"])[0])
+    return msgspec.convert(stored, pages.Report)
+
+
+def published_files() -> dict[str, str]:
+    """Returns the text of each file that is made from the published samples, by its path. Text outside of the markers stays."""
+    report = read_samples(ROOT / SAMPLES)
+    files = {PUBLISHED + name: svg for name, svg in pages.plots(report).items()}
+    for name, text in (("README.md", pages.headlines(report, PUBLISHED)), (f"{PUBLISHED}README.md", pages.markdown(report))):
+        before = (ROOT / name).read_text()
+        if not (found := MARKED.search(before)):
+            raise SystemExit(f"{name} has no markers for the figures")
+        files[name] = f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
+    return files
+
+
+def publish(report: pages.Report) -> None:
+    write_samples(report, ROOT / SAMPLES)
+    _save(ROOT, published_files())
+
+
+def _save(folder: Path, files: dict[str, str]) -> None:
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / name).write_text(text)
-    for plot, svg in plots.items():
-        (folder / plot).write_text(svg)
+    for name, text in files.items():
+        (folder / name).write_text(text)
 
 
 def main() -> int:
@@ -136,7 +161,11 @@ def main() -> int:
     parser.add_argument("-consul", default="", metavar="PATH", help="the Consul to compare with (default: the one on PATH)")
     parser.add_argument("-out", type=Path, default=HERE / "results", metavar="FOLDER", help="for report.html and report.md")
     parser.add_argument("-publish", action="store_true", help="also into README.md and docs/benchmarks/")
+    parser.add_argument("-render", action="store_true", help=f"only write README.md and {PUBLISHED} again, from {SAMPLES}")
     options = parser.parse_args()
+    if options.render:
+        _save(ROOT, published_files())
+        return 0
     began = time.monotonic()
     with tempfile.TemporaryDirectory() as folder:
         path = path_with(options.consul, Path(folder))
@@ -147,10 +176,11 @@ def main() -> int:
         for topic in choose(options.only):
             run.take(topic)
     report = pages.Report(about, options.quick, time.monotonic() - began, run.results)
-    _save(options.out, "report.md", pages.markdown(report), pages.plots(report))
-    (options.out / "report.html").write_text(pages.html(report))
+    text = f"# {pages.TITLE}\n\n{pages.markdown(report)}"
+    _save(options.out, {"report.md": text, "report.html": pages.html(report), **pages.plots(report)})
+    write_samples(report, options.out / "samples.json")
     if options.publish:
-        publish(pages.markdown(report), pages.plots(report), pages.headlines(report, "docs/benchmarks/"))
+        publish(report)
     print("\n" + pages.headlines(report, ""))
     print(f"\n{options.out / 'report.html'}, {options.out / 'report.md'}: {pages.summary(report)}")
     return 1 if any(result.problems for result in run.results) else 0

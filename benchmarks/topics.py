@@ -56,7 +56,7 @@ TOPICS: Final = (
         ["registrations.py -rounds 2 -seconds 1"],
         {
             "three servers, client, catalog, 32": "registrations: three servers on disk, through a client agent, 32 connections",
-            "three servers, client, catalog, 1": "the same with one connection",
+            "three servers, client, catalog, 1": "registrations: three servers on disk, through a client agent, one connection",
         },
     ),
     Topic(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -20,7 +19,6 @@ TRANSLATED = {ROOT / "docs" / "tutorial.zh.md": ROOT / "docs" / "tutorial.md"}
 PLAYED = [page for page in PAGES if page not in TRANSLATED and any(True for _ in steps(page))]
 NAMESPACE = ("unshare", "--user", "--map-root-user", "--net", "--uts", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
 LIMIT_S = 600
-LINK = re.compile(r"\]\((?!https?:)([^)#\s]*)(#[^)\s]*)?\)")
 COMMANDS = ("sh", "console", "bash")
 
 
@@ -58,7 +56,7 @@ def test_a_translation_tells_to_do_the_same(page: Path) -> None:
     assert without_lines(page) == without_lines(TRANSLATED[page])
 
 
-@pytest.mark.parametrize("page", [ROOT / "README.md", *(ROOT / "docs").glob("*.md"), *(ROOT / "docs" / "guides").glob("*.md")], ids=named)
+@pytest.mark.parametrize("page", [ROOT / "README.md", *(ROOT / "docs").glob("*.md"), *(ROOT / "docs" / "guides").rglob("*.md")], ids=named)
 def test_every_command_of_a_page_is_marked(page: Path) -> None:
     """Run, or said why not. README's test command is run by .ci/run."""
     own = "<!-- test -->"
@@ -68,10 +66,3 @@ def test_every_command_of_a_page_is_marked(page: Path) -> None:
         if block.language in COMMANDS and block.mark is None and own not in page.read_text().splitlines()[block.line - 2]
     ]
     assert unmarked == [], f"{named(page)}: blocks without a mark"
-
-
-@pytest.mark.parametrize("page", [*PAGES, ROOT / "CONTRIBUTING.md", ROOT / "examples" / "README.md"], ids=named)
-def test_links_lead_somewhere(page: Path) -> None:
-    outside = re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
-    missing = [target for target, _ in LINK.findall(outside) if target and not (page.parent / target).exists()]
-    assert missing == []

@@ -44,7 +44,7 @@ def found(benchmarks: Any) -> Any:
         benchmarks.pages.Result(topic, made, ["some.py: exit code 1"], 60.0),
         benchmarks.pages.Result(benchmarks.topics.TOPICS[-1], curve, [], 1.0),
     ]
-    about = dict.fromkeys(("machine", "Consul", "etcd", "Serf", "date"), "of a test")
+    about = dict.fromkeys(("machine", "rostra", "Consul", "etcd", "Serf", "date"), "of a test")
     return benchmarks.pages.Report(about, True, 61.0, results)
 
 
@@ -93,12 +93,20 @@ def test_publishing_puts_the_headlines_between_the_marks_of_the_readme(
     benchmarks: Any, found: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(benchmarks.report, "ROOT", tmp_path)
-    (tmp_path / "README.md").write_text((ROOT / "README.md").read_text())
-    benchmarks.report.publish("# whole", {"http.svg": "<svg/>"}, benchmarks.pages.headlines(found, "docs/benchmarks/"))
+    (tmp_path / "docs/benchmarks").mkdir(parents=True)
+    for name in ("README.md", "docs/benchmarks/README.md"):
+        (tmp_path / name).write_text((ROOT / name).read_text())
+    benchmarks.report.publish(found)
+    assert "| slow <p99> | 3 ms | 2 (Consul) | **1.50** |" in (tmp_path / "docs/benchmarks/README.md").read_text()
     readme = (tmp_path / "README.md").read_text()
     assert f"| {next(iter(benchmarks.topics.TOPICS[0].headlines.values()))} | 60 requests/s | 10 (Consul) | 6.00 |" in readme
     assert "](docs/benchmarks/README.md)" in readme
     assert readme.partition("<!-- end of benchmarks -->")[2] == (ROOT / "README.md").read_text().partition("<!-- end of benchmarks -->")[2]
+
+
+def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None:
+    """``python benchmarks/report.py -render`` writes them again."""
+    assert [name for name, text in benchmarks.report.published_files().items() if (ROOT / name).read_text() != text] == []
 
 
 def test_every_command_of_a_topic_is_a_script_that_writes_rows(benchmarks: Any) -> None:

@@ -24,6 +24,5 @@ The role:
 ``servicer``     GossipService: converts between proto and domain types
 ``role``         runs the LAN pool and, on servers, the WAN pool
 
-"gossip-wire section N" in these files refers to our description of the wire format, written from public documents and recorded packets. It
-is not part of this repository; the packets are (tests/unit/gossip/gossip-vectors.json).
+"gossip-wire section N" in these files refers to docs/reference/gossip-wire.md.
 """

@@ -1,0 +1,88 @@
+"""The repository stands alone: what its pages and comments point to is in it. ``tests/process/test_pages.py`` runs the pages."""
+
+from __future__ import annotations
+
+import importlib
+import re
+import subprocess
+from collections import Counter
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+FENCED = re.compile(r"^(```+).*?^\1$", re.DOTALL | re.MULTILINE)
+LINK = re.compile(r"""(?:\]\(|\b(?:src|srcset)=")(?!\w+:)([^)"\s]+)""")
+PAGE = re.compile(r"(?<![\w/.-])docs/[\w/.-]+\.md(?:#[\w-]+)?")
+OUTSIDE = re.compile(r"\.\./shared\b|STYLE\.md|consul-kv\.md")
+PUBLIC = re.findall(r"`(rostra[\w.*]*)`", "".join(re.findall(r"(?m)^\|[^|]*", (ROOT / "docs/reference/python.md").read_text())))
+
+
+@cache
+def texts() -> dict[str, str]:
+    """The tracked files that are text, except this one."""
+    if not (ROOT / ".git").exists():
+        pytest.skip("not a checkout of the repository")
+    try:
+        names = subprocess.run(["git", "ls-files", "-z"], cwd=ROOT, capture_output=True, text=True, check=True).stdout.split("\0")
+    except (OSError, subprocess.CalledProcessError) as error:
+        pytest.skip(f"git does not list the files: {error}")
+    files = {name: (ROOT / name).read_bytes() for name in names if (ROOT / name).is_file() and ROOT / name != Path(__file__)}
+    return {name: data.decode(errors="replace") for name, data in files.items() if b"\0" not in data}
+
+
+@cache
+def anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives to the headings. A repeated one gets a number."""
+    headings = re.findall(r"(?m)^#+ (.+)$", FENCED.sub("", page.read_text()))
+    counts = Counter(re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings)
+    return {f"{anchor}-{number}" if number else anchor for anchor, count in counts.items() for number in range(count)}
+
+
+def exists(target: str, page: Path) -> bool:
+    path, _, anchor = target.partition("#")
+    file = (page.parent / path).resolve() if path else page
+    return file.is_relative_to(ROOT.resolve()) and file.exists() and (not anchor or anchor in anchors(file))
+
+
+def test_no_file_names_something_outside_of_the_repository() -> None:
+    assert [(name, found) for name, text in texts().items() for found in OUTSIDE.findall(text)] == []
+
+
+def test_every_link_of_a_page_leads_to_a_file_and_a_heading() -> None:
+    links = [(name, target) for name, text in texts().items() if name.endswith(".md") for target in LINK.findall(FENCED.sub("", text))]
+    assert ("README.md", "docs/tutorial.md") in links
+    assert [(name, target) for name, target in links if not exists(target, ROOT.resolve() / name)] == []
+
+
+def test_every_page_that_a_comment_or_message_names_exists() -> None:
+    named = [(name, target) for name, text in texts().items() for target in PAGE.findall(text)]
+    assert [(name, target) for name, target in named if not exists(target, ROOT / "README.md")] == []
+
+
+def test_every_section_of_the_wire_format_that_a_comment_names_exists() -> None:
+    sections = set(re.findall(r"(?m)^#+ (\d+(?:\.\d+)?)", texts()["docs/reference/gossip-wire.md"]))
+    cited = " ".join(found for text in texts().values() for found in re.findall(r"gossip-wire sections? ((?:[\d., ]|and)+)", text))
+    assert set() < set(re.findall(r"\d+(?:\.\d+)?", cited)) <= sections
+
+
+def test_the_index_names_every_page() -> None:
+    pages = {name.removeprefix("docs/") for name in texts() if name.startswith("docs/") and name.endswith(".md")}
+    assert pages - set(LINK.findall(texts()["docs/README.md"])) == {"README.md", "package.md"}
+
+
+@pytest.mark.parametrize("name", PUBLIC)
+def test_a_public_module_can_be_imported(name: str) -> None:
+    package = importlib.import_module(name.removesuffix(".*"))
+    if name.endswith(".*"):
+        for file in Path(package.__path__[0]).glob("*_pb2*.py"):
+            importlib.import_module(f"{package.__name__}.{file.stem}")
+
+
+def test_guides_and_examples_import_only_public_modules() -> None:
+    shown = [
+        text for name, text in texts().items() if name.startswith(("README.md", "docs/guides/", "docs/tutorial", "examples/", "deploy/"))
+    ]
+    imported = {name for text in shown for name in re.findall(r"(?m)^ *(?:from|import) (rostra[\w.]*)", text)}
+    assert {re.sub(r"^rostra\.v1\b.*", "rostra.v1.*", name) for name in imported} - set(PUBLIC) == set()
