@@ -30,8 +30,8 @@ MB = 1_000_000
 LIMIT_S = 60.0
 
 
-def until(holds: Callable[[], bool]) -> float:
-    """Seconds until it does."""
+def seconds_until(holds: Callable[[], bool]) -> float:
+    """Measures. Infinite after ``LIMIT_S``."""
     begin = time.perf_counter()
     while time.perf_counter() - begin < LIMIT_S:
         try:
@@ -57,7 +57,7 @@ def addresses_in_dns(agent: Agent, name: str) -> int:
     message = struct.pack(">6H", 7, 0, 1, 0, 0, 0) + labels + struct.pack(">2H", 1, 1)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as door:
         door.settimeout(1.0)
-        door.sendto(message, (agent.host, agent.ports["dns"]))
+        door.sendto(message, (agent.host, agent.ports.dns))
         return int(struct.unpack_from(">H", door.recv(4096), 6)[0])
 
 
@@ -67,9 +67,9 @@ def critical_to_dns(found: Cluster) -> float:
     connection = found.client.connect()
     put(connection, "/v1/agent/service/register", with_check)
     put(connection, "/v1/agent/check/pass/probe", None)
-    until(lambda: addresses_in_dns(found.followers[0], "probe.service.consul") == 1)
+    seconds_until(lambda: addresses_in_dns(found.followers[0], "probe.service.consul") == 1)
     put(connection, "/v1/agent/check/fail/probe", None)
-    return until(lambda: addresses_in_dns(found.followers[0], "probe.service.consul") == 0)
+    return seconds_until(lambda: addresses_in_dns(found.followers[0], "probe.service.consul") == 0)
 
 
 def crash_to_critical(found: Cluster) -> float:
@@ -82,7 +82,7 @@ def crash_to_critical(found: Cluster) -> float:
         return any(check["CheckID"] == "serfHealth" and check["Status"] == "critical" for check in checks)
 
     found.client.process.kill()
-    return until(is_critical)
+    return seconds_until(is_critical)
 
 
 def reads(agent: Agent) -> bool:

@@ -33,7 +33,7 @@ from playwright.sync_api import Browser, Page
 
 from tests.browser.chromium import chromium, find_browser
 from tests.browser.received import Received
-from tests.process.harness.ports import Ports
+from tests.support.ports import Ports
 
 HOST: Final = "127.44.0.1"
 START_LIMIT_S: Final = 60.0

@@ -14,7 +14,6 @@ import shutil
 import socket
 import statistics
 import struct
-import subprocess
 import sys
 import tempfile
 import time
@@ -23,11 +22,16 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import rows
-from one_node import free_ports, rostra_command
+from one_node import rostra_command
 from rows import Row
 
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.consul import running_consul
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 HOSTS = ("127.0.0.241", "127.0.0.242", "127.0.0.243")
-FLAGS = ("-http-port", "-dns-port", "-serf-lan-port", "-server-port")
 READY_WITHIN_S = 60.0
 SEEN_WITHIN_S = 10.0
 
@@ -86,28 +90,15 @@ class Cluster:
 
 @contextmanager
 def running(name: str, program: Sequence[str], folder: Path) -> Iterator[Cluster]:
-    ports = free_ports(len(FLAGS) + 1)
-    flags = [text for flag, port in zip(FLAGS, ports, strict=False) for text in (flag, str(port))]
-    joins = [f"-retry-join={host}:{ports[2]}" for host in HOSTS]
-    processes = []
-    try:
+    ports = Ports.free()
+    flags = ["-server", "-bootstrap-expect=3", "-retry-interval=1s", *(f"-retry-join={host}:{ports.serf_lan}" for host in HOSTS)]
+    with ExitStack() as stack:
         for number, host in enumerate(HOSTS):
-            command = [*program, "agent", "-server", "-bootstrap-expect=3", f"-node=s{number}", f"-data-dir={folder}/{name}{number}"]
-            command += [f"-bind={host}", f"-client={host}", *flags, *joins, "-serf-wan-port=-1", "-retry-interval=1s"]
-            command += [f"-grpc-port={ports[4]}"] if name == "rostra" else []
-            processes.append(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        cluster = Cluster(ports[0], ports[1])
-        deadline = time.monotonic() + READY_WITHIN_S
-        while not all(cluster.answers(server, "consul") == 3 for server in range(3)):
-            if time.monotonic() > deadline:
-                raise SystemExit(f"{name} does not come up")
-            time.sleep(0.1)
+            data = f"-data-dir={folder}/{name}{number}"
+            stack.enter_context(running_consul(*flags, data, node=f"s{number}", host=host, ports=ports, ready=None, program=program))
+        cluster = Cluster(ports.http, ports.dns)
+        eventually(lambda: all(cluster.answers(server, "consul") == 3 for server in range(3)), READY_WITHIN_S, f"{name} is up")
         yield cluster
-    finally:
-        for process in processes:
-            process.kill()
-        for process in processes:
-            process.wait()
 
 
 def measure(cluster: Cluster, rounds: int, first: int) -> tuple[list[float], list[int]]:

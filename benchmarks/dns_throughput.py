@@ -28,8 +28,13 @@ from pathlib import Path
 
 import psutil
 import rows
-from one_node import free_ports, rostra_command
+from one_node import rostra_command
 from rows import Row
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.consul import running_consul
+from tests.support.waiting import eventually
 
 HOST = "127.0.0.1"
 SMALL, LARGE, NODES = 20, 500, 100
@@ -37,7 +42,6 @@ CHURN_PER_S = 50
 LATENCY_RATE = 1000
 TIMEOUT_S = 5.0
 READY_WITHIN_S = 30.0
-PORT_FLAGS = ("-http-port", "-dns-port", "-grpc-port", "-serf-lan-port", "-serf-wan-port", "-server-port")
 
 
 @dataclass(frozen=True)
@@ -139,20 +143,9 @@ def churn(agent: Agent, rate: float) -> Iterator[list[int]]:
 
 
 @contextmanager
-def running(name: str, command: Sequence[str]) -> Iterator[Agent]:
-    """An agent on free ports."""
-    ports = free_ports(len(PORT_FLAGS))
-    flags = [text for flag, port in zip(PORT_FLAGS, ports, strict=True) for text in (flag, str(port))]
-    process = subprocess.Popen([*command, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        yield Agent(name, dns=ports[1], http=ports[0], lan=ports[3])
-    finally:
-        process.terminate()
-        try:
-            process.wait(15)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+def running(name: str, program: Sequence[str], node: str, *flags: str) -> Iterator[Agent]:
+    with running_consul(*flags, node=node, host=HOST, ready=None, program=program) as agent:
+        yield Agent(name, dns=agent.ports.dns, http=agent.ports.http, lan=agent.ports.serf_lan)
 
 
 def dnsperf(agent: Agent, questions: Path, seconds: float, *options: str) -> str:
@@ -201,11 +194,7 @@ def answers(agent: Agent, question: str) -> bool:
 
 
 def wait_for(agent: Agent, question: str) -> None:
-    deadline = time.monotonic() + READY_WITHIN_S
-    while not answers(agent, question):
-        if time.monotonic() > deadline:
-            raise SystemExit(f"{agent.name} does not answer {question}")
-        time.sleep(0.05)
+    eventually(lambda: answers(agent, question), READY_WITHIN_S, f"{agent.name} answers {question}")
 
 
 def measure(case: Case, agent: Agent, writes: Agent, folder: Path, seconds: float) -> tuple[float, float]:
@@ -259,10 +248,7 @@ def main() -> int:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         programs = {"rostra": rostra_command(), "consul": [options.consul]}
-        servers = [
-            stack.enter_context(running(name, [*program, "agent", "-dev", "-log-level=info", "-node", "bench"]))
-            for name, program in programs.items()
-        ]
+        servers = [stack.enter_context(running(name, program, "bench", "-dev", "-log-level=info")) for name, program in programs.items()]
         for server in servers:
             wait_for(server, "consul.service.consul A")
             writer = Writer(server)
@@ -272,8 +258,7 @@ def main() -> int:
         if any(case.client for case in chosen):
             for server, (name, program) in zip(servers, programs.items(), strict=True):
                 joined = f"-retry-join={HOST}:{server.lan}"
-                command = [*program, "agent", "-bind", HOST, "-node", "edge", "-data-dir", str(folder / name), joined]
-                clients.append(stack.enter_context(running(f"{name} client", command)))
+                clients.append(stack.enter_context(running(f"{name} client", program, "edge", f"-data-dir={folder / name}", joined)))
             for client in clients:
                 wait_for(client, "consul.service.consul A")
         agents = [[server, *clients[place : place + 1]] for place, server in enumerate(servers)]

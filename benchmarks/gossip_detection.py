@@ -14,6 +14,7 @@ import random
 import shutil
 import statistics
 import sys
+import time
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
@@ -28,7 +29,8 @@ from rows import Row
 from rostra.common.model.members import MemberStatus
 from rostra.gossip.swim.suspicion import minimum_timeout_s
 from rostra.gossip.swim.timing import LAN
-from tests.interop.gossip.peers import Cluster, running_cluster, sees, until
+from tests.interop.gossip.peers import Cluster, running_cluster, sees
+from tests.support.waiting import until
 
 LIMIT_S = 60.0
 THIRD = 4 / 3
@@ -37,7 +39,9 @@ Samples = dict[str, list[float]]
 
 
 async def took(condition: Callable[[], Any]) -> float:
-    return await until(condition, LIMIT_S, "it is seen as failed")
+    began = time.monotonic()
+    await until(condition, LIMIT_S, "it is seen as failed")
+    return time.monotonic() - began
 
 
 async def three_of_theirs(pool: Cluster, samples: Samples) -> None:

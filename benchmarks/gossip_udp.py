@@ -43,6 +43,10 @@ from rostra.gossip.wire.packets import compress_message, encode_packet
 from rostra.gossip.wire.tags import encode_tags
 from rostra.gossip.wire.versions import OURS
 
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.waiting import eventually
+
 TARGET = "127.19.0.1"
 STARTED_WITHIN_S = 20.0
 TOLD_WITHIN_S = 300.0
@@ -176,14 +180,6 @@ def living(peers: Peers) -> int:
     return sum(row.state is RowState.ALIVE for row in peers.exchange())
 
 
-def until(condition: Callable[[], bool], at_most_s: float, what: str) -> None:
-    began = time.monotonic()
-    while not condition():
-        if time.monotonic() - began > at_most_s:
-            raise SystemExit(f"not within {at_most_s:g} s: {what}")
-        time.sleep(0.2)
-
-
 def measure_member(
     command: Callable[[int, str], Sequence[str]], members: int, seconds: float, churn_s: float, seed: int
 ) -> dict[str, float]:
@@ -197,9 +193,9 @@ def measure_member(
         try:
             before = cpu_s(process)
             peers.introduce()
-            until(lambda: living(peers) == members, 30, "it knows all members")
+            eventually(lambda: living(peers) == members, 30, "it knows all members")
             sample = {"CPU to learn of them, s": cpu_s(process) - before}
-            until(lambda: is_at_rest(peers), TOLD_WITHIN_S, "it has told everyone of everyone")
+            eventually(lambda: is_at_rest(peers), TOLD_WITHIN_S, "it has told everyone of everyone")
             sample["CPU to tell everyone of everyone, s"] = cpu_s(process) - before
             sample |= at_work(process, peers, "at rest", seconds)
             sample["memory alone (PSS), MiB"] = alone
@@ -258,7 +254,7 @@ def measure_lag(rows: int, seed: int) -> None:
                     peers.exchange()
                 else:
                     peers.introduce()
-                    until(lambda: int(ask(started, reset=False)["waiting"]) == 0, 60, "merged")
+                    eventually(lambda: int(ask(started, reset=False)["waiting"]) == 0, 60, "merged")
                 answer = ask(started)
                 spent = answer["cpu_ms"] - asked["cpu_ms"]
                 print(f"| {name}, {again} | {answer['callback_ms']:.1f} | {answer['lag_ms']:.1f} | {spent:.0f} | {answer['members']:.0f} |")

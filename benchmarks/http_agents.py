@@ -9,11 +9,9 @@ import contextlib
 import http.client
 import json
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -21,8 +19,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.consul import running_consul
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 START_LIMIT_S = 60.0
-PORTS = ("http", "dns", "grpc", "serf-lan", "serf-wan", "server")
 LOADERS = 8
 """Connections that fill a catalog."""
 
@@ -49,15 +52,15 @@ class Agent:
     """One that runs."""
 
     host: str
-    ports: dict[str, int]
+    ports: Ports
     process: subprocess.Popen[bytes]
 
     @property
     def url(self) -> str:
-        return f"http://{self.host}:{self.ports['http']}"
+        return f"http://{self.host}:{self.ports.http}"
 
     def connect(self, timeout_s: float = 30.0) -> http.client.HTTPConnection:
-        return http.client.HTTPConnection(self.host, self.ports["http"], timeout=timeout_s)
+        return http.client.HTTPConnection(self.host, self.ports.http, timeout=timeout_s)
 
     def get(self, target: str) -> Any:
         """The JSON of one answer. Raises OSError and ValueError."""
@@ -70,47 +73,17 @@ class Agent:
         return json.loads(body)
 
 
-def free_ports(host: str) -> dict[str, int]:
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in PORTS]
-        for each in sockets:
-            each.bind((host, 0))
-        return {name: each.getsockname()[1] for name, each in zip(PORTS, sockets, strict=True)}
-
-
 @contextmanager
 def started(program: Program, number: int, flags: Sequence[str]) -> Iterator[Agent]:
     """One agent, until the end of the block."""
     host = f"127.0.0.{program.hosts + number}"
-    ports = free_ports(host)
-    name = f"{program.name}-{number}"
-    own = [
-        "-node",
-        name,
-        "-bind",
-        host,
-        "-client",
-        host,
-        *(word for port, value in ports.items() for word in (f"-{port}-port", str(value))),
-    ]
-    process = subprocess.Popen([*program.command, "agent", *own, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        yield Agent(host, ports, process)
-    finally:
-        process.kill()
-        process.wait()
+    with running_consul(*flags, node=f"{program.name}-{number}", host=host, ready=None, program=program.command) as agent:
+        yield Agent(host, agent.ports, agent.process)
 
 
 def wait_until_ready(agent: Agent) -> None:
     """Until its default reads list a node."""
-    end = time.monotonic() + START_LIMIT_S
-    while True:
-        with contextlib.suppress(OSError, ValueError):
-            if agent.get("/v1/catalog/nodes"):
-                return
-        if time.monotonic() > end:
-            raise SystemExit(f"{agent.url} did not answer")
-        time.sleep(0.05)
+    eventually(lambda: agent.get("/v1/catalog/nodes"), START_LIMIT_S, f"{agent.url} answers")
 
 
 @contextmanager
@@ -141,25 +114,21 @@ def cluster(program: Program, more: Sequence[str] = ()) -> Iterator[Cluster]:
         common = ["-log-level", "err", "-hcl", NO_CONNECTION_LIMIT + " performance { raft_multiplier = 1 }", *more]
         agents: list[Agent] = []
         for number in range(4):
-            join = [word for other in agents for word in ("-retry-join", f"{other.host}:{other.ports['serf-lan']}")]
+            join = [word for other in agents for word in ("-retry-join", f"{other.host}:{other.ports.serf_lan}")]
             role = ["-server", "-bootstrap-expect", "3"] if number < 3 else []
             flags = [*role, "-data-dir", str(folder / str(number)), "-retry-interval", "1s", *join, *common]
             agents.append(stack.enter_context(started(program, number, flags)))
         for agent in agents:
             wait_until_ready(agent)
         leading = agents[0].get("/v1/status/leader")
-        leader = next(agent for agent in agents if leading == f"{agent.host}:{agent.ports['server']}")
+        leader = next(agent for agent in agents if leading == f"{agent.host}:{agent.ports.server}")
         wait_for_members(agents[3])
         yield Cluster(leader, [agent for agent in agents[:3] if agent is not leader], agents[3])
 
 
 def wait_for_members(agent: Agent) -> None:
     """Until all four are in the catalog and pass."""
-    end = time.monotonic() + START_LIMIT_S
-    while len(agent.get("/v1/health/state/passing")) < 4:
-        if time.monotonic() > end:
-            raise SystemExit("the cluster did not form")
-        time.sleep(0.1)
+    eventually(lambda: len(agent.get("/v1/health/state/passing")) >= 4, START_LIMIT_S, "the cluster has formed")
 
 
 def put(connection: http.client.HTTPConnection, target: str, body: object) -> None:

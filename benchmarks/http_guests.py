@@ -76,7 +76,7 @@ class Guests:
         questions.write_text("".join(f"node-{number:05}.node.consul A\n" for number in range(0, NODES, 10)))
         commands = [
             ["wrk", "-t1", "-c128", f"-d{seconds}s", "--latency", f"{leader.url}/v1/catalog/service/consul"],
-            ["dnsperf", "-s", leader.host, "-p", str(leader.ports["dns"]), "-d", str(questions), "-l", seconds, "-c", "4"],
+            ["dnsperf", "-s", leader.host, "-p", str(leader.ports.dns), "-d", str(questions), "-l", seconds, "-c", "4"],
         ]
         running = [subprocess.Popen(each, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) for each in commands]
         return [each.communicate()[0] for each in running]

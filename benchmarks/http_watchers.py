@@ -100,7 +100,7 @@ async def one_round(agent: Agent, watched: Watched, count: int) -> Sample:
         answered, waiting, watchers, transports = asyncio.Event(), set[Watcher](), list[Watcher](), []
         for start in range(0, count, OPEN_AT_ONCE):
             made = [
-                loop.create_connection(lambda: Watcher(request, answered, waiting), agent.host, agent.ports["http"])
+                loop.create_connection(lambda: Watcher(request, answered, waiting), agent.host, agent.ports.http)
                 for _ in range(min(OPEN_AT_ONCE, count - start))
             ]
             for transport, watcher in await asyncio.gather(*made):

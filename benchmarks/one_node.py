@@ -11,7 +11,6 @@ import compileall
 import os
 import platform
 import shutil
-import socket
 import statistics
 import subprocess
 import sys
@@ -20,7 +19,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -29,6 +28,11 @@ import rows
 from rows import Row
 
 import rostra
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.consul import agent_command
+from tests.support.ports import Ports, free_port
 
 STARTED_WITHIN_S = 30.0
 DEV, PEER, SIX = "rostra agent -dev", "consul agent -dev", "rostra, six processes"
@@ -40,15 +44,6 @@ LIMITS = {
 }
 """Of an agent for development."""
 ROLES = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports that nobody uses now."""
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for each in sockets:
-            each.bind(("127.0.0.1", 0))
-        return [int(each.getsockname()[1]) for each in sockets]
 
 
 @dataclass(frozen=True)
@@ -106,15 +101,12 @@ def rostra_command() -> list[str]:
 
 def rostra_dev() -> tuple[list[list[str]], int]:
     """One agent for development."""
-    http, dns, grpc, lan, wan, server = free_ports(6)
-    ports = {"-http-port": http, "-dns-port": dns, "-grpc-port": grpc, "-serf-lan-port": lan, "-serf-wan-port": wan, "-server-port": server}
-    flags = [text for flag, port in ports.items() for text in (flag, str(port))]
-    return [[*rostra_command(), "agent", "-dev", "-node", "bench", *flags]], http
+    return dev_command(rostra_command())
 
 
 def rostra_roles(folder: str) -> tuple[list[list[str]], int]:
     """The same six roles as processes of their own, durable."""
-    http, dns, grpc, lan, wan, server = free_ports(6)
+    http, dns, grpc, lan, wan, server = (free_port() for _ in range(6))
     own = {
         "gossip": [
             "-server",
@@ -138,10 +130,13 @@ def rostra_roles(folder: str) -> tuple[list[list[str]], int]:
 
 def consul_dev(program: str) -> tuple[list[list[str]], int]:
     """Consul's agent for development."""
-    http, dns, grpc, lan, wan, server = free_ports(6)
-    ports = {"-http-port": http, "-dns-port": dns, "-grpc-port": grpc, "-serf-lan-port": lan, "-serf-wan-port": wan, "-server-port": server}
-    flags = [text for flag, port in ports.items() for text in (flag, str(port))]
-    return [[program, "agent", "-dev", "-node", "bench", *flags]], http
+    return dev_command([program])
+
+
+def dev_command(program: Sequence[str]) -> tuple[list[list[str]], int]:
+    """The command and its HTTP port. ``agent`` runs it, because the start is measured."""
+    ports = Ports.free()
+    return [agent_command("-dev", node="bench", ports=ports, program=program)], ports.http
 
 
 def pss_mib(processes: Sequence[psutil.Process]) -> float:

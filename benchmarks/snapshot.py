@@ -10,43 +10,23 @@ from __future__ import annotations
 import argparse
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 import httpx
 import rows
-from one_node import free_ports
 from rows import Row
+
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
+from tests.support.consul import running_consul
 
 HTTP: dict[str, int] = {}
 """The port of each."""
-NAMES = ("http", "dns", "server", "serf-lan", "serf-wan", "grpc")
-START_LIMIT_S = 60.0
-
-
-def ports(name: str) -> list[str]:
-    found = free_ports(len(NAMES))
-    HTTP[name] = found[0]
-    return [f"-{kind}-port={port}" for kind, port in zip(NAMES, found, strict=True)]
-
-
-def start(name: str, program: str, folder: Path) -> subprocess.Popen[bytes]:
-    """A single durable server, once it leads."""
-    command = [program, "agent", "-server", "-bootstrap", "-bind=127.0.0.1", f"-data-dir={folder / name}", f"-node={name}"]
-    process = subprocess.Popen([*command, *ports(name)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    deadline = time.monotonic() + START_LIMIT_S
-    while time.monotonic() < deadline:
-        try:
-            if httpx.get(url(name, "/v1/catalog/nodes"), trust_env=False, timeout=10.0).json():
-                return process
-        except (httpx.HTTPError, ValueError):
-            pass
-        time.sleep(0.1)
-    raise SystemExit(f"{name} did not start")
 
 
 def url(name: str, path: str) -> str:
@@ -88,20 +68,17 @@ def main() -> int:
     options = parser.parse_args()
     programs = {"rostra": str(Path(sys.executable).parent / "rostra"), **({"consul": options.consul} if options.consul else {})}
     samples: dict[str, list[tuple[float, float, int]]] = {name: [] for name in programs}
-    with tempfile.TemporaryDirectory() as folder:
-        processes = {name: start(name, program, Path(folder)) for name, program in programs.items()}
-        try:
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
+        for name, program in programs.items():
+            server = running_consul("-server", "-bootstrap", f"-data-dir={folder}/{name}", node=name, program=[program])
+            HTTP[name] = stack.enter_context(server).ports.http
+        for name in programs:
+            fill(name, options.nodes)
+        for _ in range(options.rounds):
             for name in programs:
-                fill(name, options.nodes)
-            for _ in range(options.rounds):
-                for name in programs:
-                    samples[name].append(measure(name))
-                    saved_s, restored_s, size = samples[name][-1]
-                    print(f"{name}: saved in {saved_s:.3f} s, restored in {restored_s:.3f} s, {size} bytes")
-        finally:
-            for process in processes.values():
-                process.terminate()
-                process.wait(30)
+                samples[name].append(measure(name))
+                saved_s, restored_s, size = samples[name][-1]
+                print(f"{name}: saved in {saved_s:.3f} s, restored in {restored_s:.3f} s, {size} bytes")
     medians = {name: [statistics.median(column) for column in zip(*taken, strict=True)] for name, taken in samples.items()}
     if "consul" in medians:
         for place, what in enumerate(("save", "restore", "bytes")):

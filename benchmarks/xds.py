@@ -61,7 +61,7 @@ def instance(port: int) -> tuple[str, object]:
 
 def moves(agent: Agent, count: int) -> Sequence[float]:
     """Milliseconds from the start of each write until the first call to the new instance ends."""
-    address = f"{agent.host}:{agent.ports['grpc']}"
+    address = f"{agent.host}:{agent.ports.grpc}"
     bootstrap = subprocess.run([ROSTRA, "xds", "bootstrap", f"-grpc-addr={address}"], capture_output=True, text=True, check=True)
     os.environ["GRPC_XDS_BOOTSTRAP_CONFIG"] = bootstrap.stdout
     backends = [Backend("127.0.0.1"), Backend("127.0.0.1")]
@@ -126,7 +126,7 @@ async def crowd_of(agent: Agent, count: int, changes: int) -> tuple[Sequence[flo
         tasks: list[asyncio.Task[None]] = []
         for _ in range(0, count, OPEN_AT_ONCE):
             crowd.expected = min(OPEN_AT_ONCE, count - len(tasks))
-            tasks += [asyncio.create_task(crowd.follow(f"{agent.host}:{agent.ports['grpc']}")) for _ in range(crowd.expected)]
+            tasks += [asyncio.create_task(crowd.follow(f"{agent.host}:{agent.ports.grpc}")) for _ in range(crowd.expected)]
             await crowd.next_answers()
         crowd.expected = count
         last: list[float] = []

@@ -1,4 +1,6 @@
-"""What all tests share: the rule about real peers, and how hypothesis draws examples.
+"""What all tests share: the two sets, the rule about real peers, and how hypothesis draws examples.
+
+``pytest`` alone runs the short set. ``pytest -m long`` runs the others, and a path on the command line runs all tests below it.
 
 A test marked ``interop`` needs programs that are not ours: ``@pytest.mark.interop("consul", "dig")`` names them, or the test asks
 with the fixture ``require``. Where one is missing the test is skipped and says which. With ``REQUIRE_REAL_PEERS=1``, as in CI after
@@ -12,6 +14,7 @@ import os
 import shutil
 import signal
 from collections.abc import Callable, Generator
+from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -26,8 +29,19 @@ settings.load_profile("as ever")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+TESTS = Path(__file__).parent
 REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER"}
 """By marker, the variable that makes a skipped test fail."""
+
+LONG = (
+    "browser", "fuzz", "interop", "process",
+    "unit/catalog/test_interop.py", "unit/common/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
+)  # fmt: skip
+"""Folders and files whose tests get the marker ``long``. So does each test marked ``interop``."""
+SHORT = (
+    "process/test_start.py",
+)  # fmt: skip
+"""The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
 
 SLOW = (
     "process/test_pages.py", "browser/", "process/gateway/test_schemathesis.py", "process/cluster/test_membership.py",
@@ -40,6 +54,21 @@ ONE_PROCESS = "tests/browser"
 WAITING = ("process/", "interop/", "browser/")
 WAITING_SHARE = 0.8
 """These end before the others, which are shorter."""
+
+
+def is_long(path: Path) -> bool:
+    """Whether all tests in a file or folder are long."""
+    is_listed = any(path.is_relative_to(TESTS / name) for name in LONG)
+    return is_listed and not any(path.is_relative_to(TESTS / name) or (TESTS / name).is_relative_to(path) for name in SHORT)
+
+
+def wants_short_set(config: pytest.Config) -> bool:
+    return not config.option.file_or_dir and not config.option.markexpr
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """The short set does not import long files: that takes time, and libraries that the README's command does not install."""
+    return True if wants_short_set(config) and is_long(collection_path) else None
 
 
 def require_programs(*programs: str) -> None:
@@ -98,10 +127,21 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Marks the long tests, before ``-m`` chooses."""
+    long_files = set(filter(is_long, {item.path for item in items}))
+    for item in items:
+        if item.path in long_files or item.get_closest_marker("interop"):
+            item.add_marker("long")
+    if wants_short_set(config):
+        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
+        items[:] = [item for item in items if not item.get_closest_marker("long")]
+    sort_for_workers(items)
+
+
+def sort_for_workers(items: list[pytest.Item]) -> None:
     """The order in which the processes of pytest-xdist take files: ``SLOW`` first, so that none works alone at the end, and then files that
     mostly wait for other programs beside files that keep a core busy."""
-    folder = config.rootpath / "tests"
-    names = {path: path.relative_to(folder).as_posix() for path in sorted({item.path for item in items})}
+    names = {path: path.relative_to(TESTS).as_posix() for path in sorted({item.path for item in items})}
     slow = [path for end in SLOW for path, name in names.items() if name.startswith(end)]
     waiting = [path for path, name in names.items() if name.startswith(WAITING) and path not in slow]
     busy = [path for path in names if path not in slow and path not in waiting]

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, BrowserContext, expect
 
+from tests.support.ports import Ports
+from tests.support.pressure import stretched
+
 from ..process.harness.deployment import Deployment
-from ..process.harness.ports import Ports
-from ..process.harness.pressure import stretched
 from .chromium import chromium, find_browser
 from .town import settle
 from .visitor import Visitor

@@ -11,8 +11,9 @@ from socketserver import StreamRequestHandler, ThreadingTCPServer
 import pytest
 from playwright.sync_api import BrowserContext, Route, expect
 
+from tests.support.pressure import stretched
+
 from ..process.harness.deployment import Deployment
-from ..process.harness.pressure import stretched
 from .conftest import HOST, visiting
 from .visitor import Visitor
 

@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, expect
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..process.harness.deployment import Deployment
-from ..process.harness.ports import Ports
-from ..process.harness.waiting import eventually
 from .visitor import Visitor
 
 JOIN_S = 15.0

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from .harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from .harness.program import Program, this_rostra
-from .harness.waiting import eventually
 
 
 @pytest.fixture(scope="module")

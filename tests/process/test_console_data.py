@@ -9,10 +9,10 @@ import pytest
 
 from rostra.v1 import console_pb2, console_pb2_grpc
 from rostra.v1.common_pb2 import ReadOptions
+from tests.support.waiting import eventually
 
 from .conftest import Start
 from .harness.deployment import Deployment
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -12,12 +12,13 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from .conftest import Start
 from .harness.deployment import HOST, Deployment
 from .harness.http import PLAIN
 from .harness.program import Program, this_rostra
 from .harness.running import Running
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

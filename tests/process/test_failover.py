@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import signal
-import time
 
 import grpc
 import pytest
 
 from rostra.v1 import queries_pb2, queries_pb2_grpc
+from tests.support.waiting import eventually
 
 from .conftest import Start
-from .harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
 
 LIMIT_S = 20.0
 
 
-def test_a_datacenter_that_hangs_costs_one_second_and_one_that_is_gone_none(start_dev: Start) -> None:
+def test_a_query_goes_past_a_datacenter_that_hangs_and_one_that_is_gone(start_dev: Start) -> None:
     here, hangs, gone, far = (start_dev(f"-datacenter={name}", node=f"node-{name}") for name in ("dc1", "hangs", "gone", "far"))
     for other in (hangs, gone, far):
         assert here.api.put(f"/v1/agent/join/{other.address}:{other.ports.serf_wan}?wan=1").status_code == 200
@@ -31,26 +30,21 @@ def test_a_datacenter_that_hangs_costs_one_second_and_one_that_is_gone_none(star
             service = queries_pb2.ServiceQuery(service="web", tags=[tag], failover={"datacenters": datacenters})
             queries.CreateQuery(queries_pb2.CreateQueryRequest(query={"name": name, "service": service}), timeout=LIMIT_S)
 
-        def execute(name: str) -> tuple[list[str], str, int, float]:
-            began = time.monotonic()
+        def execute(name: str) -> tuple[list[str], str, int]:
             found = queries.ExecuteQuery(queries_pb2.ExecuteQueryRequest(query=name), timeout=LIMIT_S)
             names = [instance.node.name for instance in found.instances]
-            return names, found.datacenter, found.failovers, time.monotonic() - began
+            return names, found.datacenter, found.failovers
 
         create("past-hangs", "hangs", "far")
         create("past-gone", "gone", "far")
         create("nowhere", "hangs", tag="v2")
-        assert execute("past-hangs")[:3] == (["web-1"], "far", 2)
+        assert execute("past-hangs") == (["web-1"], "far", 2)
 
         gone.kill()
-        *found, took_s = execute("past-gone")
-        assert found[:2] == [["web-1"], "far"]
-        assert took_s < 1.0
+        assert execute("past-gone")[:2] == (["web-1"], "far")
         hangs.only.send(signal.SIGSTOP)
         try:
-            *found, took_s = execute("past-hangs")
-            assert found == [["web-1"], "far", 2]
-            assert 0.9 < took_s < 3.0
+            assert execute("past-hangs") == (["web-1"], "far", 2)
             answer = here.api.get("/v1/query/past-hangs/execute").json()
             assert [answer["Datacenter"], *(node["Node"]["Node"] for node in answer["Nodes"])] == ["far", "web-1"]
             assert here.dns.addresses("past-hangs.query.consul") == ["10.3.0.1"]

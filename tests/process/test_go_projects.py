@@ -14,11 +14,12 @@ from typing import Any
 
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from .harness.http import Api, index_of
-from .harness.ports import free_port
 from .harness.program import Program
 from .harness.running import Running
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -18,9 +18,9 @@ from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoRe
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, catalog_pb2_grpc, dns_pb2, dns_pb2_grpc, gossip_pb2, gossip_pb2_grpc
 from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_STALE, Hello, ReadOptions
+from tests.support.waiting import eventually
 
 from .harness.deployment import HOST, Deployment
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -9,9 +9,10 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from .harness.deployment import HOST, Deployment
 from .harness.http import PLAIN, index_of
-from .harness.waiting import Stopwatch, eventually
 
 pytestmark = pytest.mark.process
 
@@ -191,11 +192,10 @@ def test_a_blocking_query_returns_when_its_answer_changes(node: Deployment) -> N
 
 def test_a_blocking_query_without_a_change_ends_at_its_time(node: Deployment) -> None:
     index = index_of(node.api.get("/v1/catalog/service/consul"))
-    watch = Stopwatch()
     found = node.api.get(f"/v1/catalog/service/consul?index={index}&wait=400ms")
-    assert watch.elapsed_s > 0.39
-    assert watch.is_within(1.5)
     assert index_of(found) == index
+    with pytest.raises(httpx.ReadTimeout):
+        httpx.get(f"http://{node.http_address}/v1/catalog/service/consul?index={index}", timeout=httpx.Timeout(60, read=0.4), **PLAIN)
 
 
 def test_unknown_names_give_empty_answers_and_not_404(node: Deployment) -> None:

@@ -15,11 +15,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from .conftest import Start
 from .harness.deployment import Deployment, dev_agent, durable_agent
 from .harness.program import Program, this_rostra
 from .harness.running import Running
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -8,9 +8,10 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from tests.support.waiting import eventually
+
 from .harness.deployment import HOST, ROLES, Deployment, durable_agent
 from .harness.http import PLAIN
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.system import files_below
+
 from .conftest import Start
 from .harness.deployment import HOST, Deployment
-from .harness.ports import Ports
 from .harness.program import Program, prepared_rostra
-from .harness.system import files_below
 
 pytestmark = pytest.mark.process
 

@@ -9,11 +9,12 @@ from typing import Any
 
 import pytest
 
+from tests.support.system import listeners
+from tests.support.waiting import eventually
+
 from .conftest import Start
 from .harness.deployment import Deployment
 from .harness.http import index_of
-from .harness.system import listeners
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

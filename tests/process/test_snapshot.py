@@ -13,6 +13,7 @@ import httpx
 import pytest
 
 from rostra.v1 import common_pb2, snapshot_pb2, snapshot_pb2_grpc
+from tests.support.waiting import eventually
 
 from .conftest import Start
 from .consensus.servers import Servers
@@ -20,7 +21,6 @@ from .harness.deployment import FAST, Deployment
 from .harness.http import PLAIN, Api, index_of
 from .harness.program import prepared_rostra
 from .harness.running import Running
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

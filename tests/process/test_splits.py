@@ -9,10 +9,10 @@ import grpc
 import pytest
 
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
+from tests.support.system import files_below, listeners, written_files
+from tests.support.waiting import eventually
 
 from .harness.deployment import HOST, Deployment, core_and_edge
-from .harness.system import files_below, listeners, written_files
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from rostra.version import VERSION
+from tests.support.system import children, files_below, listeners, written_files
 
 from .conftest import Start
 from .harness.deployment import HOST, Deployment, dev_agent
 from .harness.program import Program, this_rostra
-from .harness.system import children, files_below, listeners, written_files
 
 pytestmark = pytest.mark.process
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from .harness.deployment import FAST, HOST
-from .harness.ports import Ports
 from .harness.program import this_rostra
 from .harness.running import Running
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

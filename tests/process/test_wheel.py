@@ -16,8 +16,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.pressure import stretched
+
 from .harness.deployment import dev_agent
-from .harness.pressure import stretched
 from .harness.program import Program
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]

@@ -17,11 +17,11 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from rostra.gossip.wire.messages import Ping, encode_message
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc
+from tests.support.waiting import NOT_YET, Stopwatch, eventually
 
 from ...process.harness.http import PLAIN
 from ...process.harness.program import this_rostra
 from ...process.harness.running import Running
-from ...process.harness.waiting import NOT_YET, Stopwatch, eventually
 from ...unit.common.tls.pki import Pki
 from .answering import HOST, hostile
 from .message import CLIENT_ID, CLUSTER_ID, SERVER_ID, STORE_ID, Message

@@ -6,12 +6,9 @@ from __future__ import annotations
 import itertools
 import json
 import random
-import subprocess
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,13 +17,11 @@ from rostra.common.access import Level, Permissions, Policy, Resource, read_rule
 from rostra.common.access.identities import node_identity, service_identity
 from rostra.common.access.levels import NAMED
 from rostra.errors import BadRequest
-
-from ...process.harness.ports import free_port
+from tests.support.consul import knows_token, running_consul
 
 pytestmark = pytest.mark.interop("consul")
 
 HOST = "127.51.0.10"
-START_S = 120.0
 MANAGEMENT = "management"
 TOKENS = 120
 QUESTIONS_MAX = 64
@@ -71,33 +66,10 @@ class Consul:
 
 
 @pytest.fixture(scope="module", params=["deny", "allow"])
-def consul(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consul]:
-    ports = {name: free_port(HOST) for name in ("http", "dns", "grpc", "server", "serf_lan", "serf_wan")}
-    acl = {"enabled": True, "default_policy": request.param, "tokens": {"master": MANAGEMENT}}
-    addresses = {"node_name": "itself", "bind_addr": HOST, "client_addr": HOST, "ports": ports, "disable_update_check": True}
-    folder = tmp_path_factory.mktemp("consul")
-    (folder / "agent.json").write_text(json.dumps({**addresses, "acl": acl}))
-    with (folder / "log").open("w") as log:
-        process = subprocess.Popen(["consul", "agent", "-dev", f"-config-file={folder}/agent.json"], stdout=log, stderr=log)
-    try:
-        started = Consul(ports["http"], Level.DENY if request.param == "deny" else Level.WRITE)
-        _wait_for_acls(started, folder / "log")
-        yield started
-    finally:
-        process.terminate()
-        process.wait(60)
-
-
-def _wait_for_acls(consul: Consul, log: Path) -> None:
-    end = time.monotonic() + START_S
-    while True:
-        try:
-            consul.ask("GET", "acl/token/self")
-        except OSError:
-            assert time.monotonic() < end, log.read_text()
-            time.sleep(0.05)
-        else:
-            return
+def consul(request: pytest.FixtureRequest) -> Iterator[Consul]:
+    acl = f'-hcl=acl {{ enabled = true default_policy = "{request.param}" tokens {{ master = "{MANAGEMENT}" }} }}'
+    with running_consul("-dev", acl, node="itself", host=HOST, token=MANAGEMENT, ready=knows_token) as agent:
+        yield Consul(agent.ports.http, Level.DENY if request.param == "deny" else Level.WRITE)
 
 
 def ours(granted: Permissions, resource: str, access: str, name: str) -> bool:

@@ -6,37 +6,26 @@ import os
 import shutil
 import subprocess
 import sys
-import time
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 
+from tests.support.consul import running_consul
+
 from ...process.harness import prepared
 from ...process.harness.deployment import dev_agent
-from ...process.harness.ports import free_port
 
 SHORT = {"GOMAXPROCS": "1", "GOGC": "off"}
 """For Consul's commands that end at once: without threads and garbage collection they take a fifth less processor time."""
-START_TIME_MAX_S = 120.0
 LIMIT_S = 120.0
-FLAGS = ("http-port", "dns-port", "grpc-port", "serf-lan-port", "serf-wan-port", "server-port")
+NODE = "Alpha"
+DEV = ("-dev", "-node-meta=rack:r1")
 SERVERS = ("consul", "rostra")
 
 Run = Callable[..., subprocess.CompletedProcess[str]]
 Start = Callable[..., subprocess.Popen[str]]
-
-
-def answers(address: str, path: str, text: bytes) -> bool:
-    """Whether the agent answers, with this text."""
-    try:
-        with urllib.request.urlopen(f"http://{address}{path}", timeout=1) as response:
-            return text in response.read()
-    except (urllib.error.URLError, OSError):
-        return False
 
 
 @pytest.fixture(scope="session")
@@ -45,31 +34,11 @@ def consul_path(require: Callable[..., None]) -> str:
     return shutil.which("consul") or ""
 
 
-@contextmanager
-def running_consul(path: str, log: Path, *settings: str, ready: tuple[str, bytes]) -> Iterator[str]:
-    """The address of the HTTP API of ``consul agent -dev``. The settings are HCL. It is ready once this path answers with this text."""
-    ports = [free_port() for _ in FLAGS]
-    flags = [f"-{name}={port}" for name, port in zip(FLAGS, ports, strict=True)]
-    command = [path, "agent", "-dev", "-node=Alpha", "-bind=127.0.0.1", "-client=127.0.0.1", "-node-meta=rack:r1", *flags]
-    command += [f"-hcl={setting}" for setting in ("disable_update_check=true", *settings)]
-    with log.open("wb") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
-        try:
-            deadline = time.monotonic() + START_TIME_MAX_S
-            while not answers(f"127.0.0.1:{ports[0]}", *ready):
-                assert process.poll() is None, log.read_text()
-                assert time.monotonic() < deadline, log.read_text()
-                time.sleep(0.05)
-            yield f"127.0.0.1:{ports[0]}"
-        finally:
-            process.kill()
-
-
 @pytest.fixture(scope="module")
-def consul_agent(consul_path: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+def consul_agent(consul_path: str) -> Iterator[str]:
     """The address of the HTTP API of a real Consul agent, once its catalog knows its own node."""
-    log = tmp_path_factory.mktemp("consul") / "log"
-    with running_consul(consul_path, log, ready=("/v1/health/node/Alpha?passing", b"serfHealth")) as address:
-        yield address
+    with running_consul(*DEV, node=NODE) as agent:
+        yield agent.http_address
 
 
 @pytest.fixture(scope="module")

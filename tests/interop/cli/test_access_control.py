@@ -8,7 +8,7 @@ import shlex
 import time
 from base64 import urlsafe_b64encode
 from collections.abc import Iterator
-from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,8 +19,9 @@ from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 from rostra.cli.main import COMMANDS
 from rostra.common.tls.authority import make_authority
 from rostra.common.tls.material import utc_now
+from tests.support.consul import knows_token, running_consul
 
-from .conftest import Run, running_consul
+from .conftest import DEV, NODE, Run
 
 pytestmark = pytest.mark.interop("consul")
 
@@ -245,12 +246,11 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def agents(consul_path: str, tmp_path: Path) -> Iterator[list[str]]:
+def agents(consul_path: str) -> Iterator[list[str]]:
     """Two agents with access control, for one program each."""
-    ready = ("/v1/acl/token/self?token=anonymous", b"Anonymous")
-    with ExitStack() as started:
-        logs = [tmp_path / f"log{number}" for number in range(2)]
-        yield [started.enter_context(running_consul(consul_path, log, ACCESS_CONTROL, ready=ready)) for log in logs]
+    start = partial(running_consul, *DEV, f"-hcl={ACCESS_CONTROL}", node=NODE, token="anonymous", ready=knows_token)
+    with start() as first, start() as second:
+        yield [first.http_address, second.http_address]
 
 
 class Side:

@@ -12,16 +12,14 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 
-import httpx
 import pytest
 
-from ...process.harness.deployment import HOST, dev_agent
-from ...process.harness.http import PLAIN
-from ...process.harness.ports import Ports
-from ...process.harness.waiting import eventually
+from tests.support.consul import running_consul
+from tests.support.waiting import eventually
+
+from ...process.harness.deployment import dev_agent
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -30,25 +28,17 @@ PROGRAMS = Path(__file__).parent / "programs"
 NODE = "n1"
 
 
-def passing_checks(address: str) -> object:
-    return httpx.get(f"http://{address}/v1/health/state/passing", timeout=20, **PLAIN).json()
-
-
 @pytest.fixture(scope="module")
 def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str]]:
     """The HTTP addresses of a Consul and a rostra in development mode, both with a healthy node of the same name."""
     require("consul")
-    ours, ports = dev_agent(tmp_path_factory.mktemp("rostra"), node=NODE), Ports.free()
-    flags = ["-node", NODE, "-bind", HOST, "-client", HOST, "-log-level", "err", *ports.flags()]
-    theirs = subprocess.Popen(["consul", "agent", "-dev", *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    ours = dev_agent(tmp_path_factory.mktemp("rostra"), node=NODE)
     try:
         ours.start()
-        for address in (f"{HOST}:{ports.http}", ours.http_address):
-            eventually(partial(passing_checks, address), 60, f"{address} serves")
-        yield f"{HOST}:{ports.http}", ours.http_address
+        eventually(lambda: ours.api.get("/v1/health/state/passing").json(), 60, "rostra's node is healthy")
+        with running_consul("-dev", node=NODE) as theirs:
+            yield theirs.http_address, ours.http_address
     finally:
-        theirs.kill()
-        theirs.wait()
         ours.stop()
 
 

@@ -3,11 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
-import shutil
-import subprocess
 import sys
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator, Mapping
@@ -19,13 +15,12 @@ from typing import Any
 import pytest
 
 from rostra.dns.core.settings import Compatibility
+from tests.support.consul import running_consul
+from tests.support.waiting import eventually
 
-from ...process.harness.ports import free_port
 from .catalog import CATALOG, QUERIES
 
 HOST = "127.0.0.1"
-START_TIME_MAX_S = 120.0
-PORTS = ("http", "dns", "server", "serf_lan", "serf_wan", "grpc")
 DNS_CONFIG = {"node_ttl": "7s", "service_ttl": {"web": "3s", "d*": "4s", "*": "5s"}, "soa": {"min_ttl": 6}}
 ALL_QUIRKS = {"enable_truncate": False, "edns_size_max": 4096, "compat": dict.fromkeys(Compatibility.__struct_fields__, True)}
 
@@ -48,17 +43,6 @@ class Agent:
         with urllib.request.urlopen(request, timeout=60) as response:
             assert response.status == 200
 
-    def is_up(self) -> bool:
-        """Whether it leads and its catalog has its own node and service."""
-        return "serfHealth" in self._get("health/node/main?passing") and '"consul"' in self._get("catalog/node/main")
-
-    def _get(self, path: str) -> str:
-        try:
-            with urllib.request.urlopen(f"http://{HOST}:{self.http_port}/v1/{path}", timeout=1) as response:
-                return str(response.read().decode())
-        except (urllib.error.URLError, OSError):
-            return ""
-
 
 @dataclass(frozen=True)
 class Agents:
@@ -72,31 +56,12 @@ class Agents:
 
 
 @contextmanager
-def running(program: str, folder: Path, dns_config: Mapping[str, Any], *, grpc: bool) -> Iterator[Agent]:
+def running(program: str, file: Path, dns_config: Mapping[str, Any]) -> Iterator[Agent]:
     """An agent for development with the same configuration as the others."""
-    ports = {name: free_port(HOST) for name in PORTS}
-    configuration = {
-        "node_name": "main",
-        "alt_domain": "alt",
-        "bind_addr": HOST,
-        "ports": {**ports, "grpc": ports["grpc"] if grpc else -1},
-        "dns_config": {**DNS_CONFIG, **dns_config},
-    }
-    folder.mkdir()
-    (folder / "agent.json").write_text(json.dumps(configuration))
-    command = [program, "agent", "-dev", f"-config-file={folder}/agent.json"]
-    environment = {"PATH": os.environ["PATH"], "HOME": str(folder)}
-    with (folder / "log").open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, env=environment) as process:
-        try:
-            agent = Agent(ports["http"], ports["dns"])
-            deadline = time.monotonic() + START_TIME_MAX_S
-            while not agent.is_up():
-                assert process.poll() is None, (folder / "log").read_text()
-                assert time.monotonic() < deadline, (folder / "log").read_text()
-                time.sleep(0.05)
-            yield agent
-        finally:
-            process.kill()
+    file.write_text(json.dumps({"alt_domain": "alt", "dns_config": {**DNS_CONFIG, **dns_config}}))
+    with running_consul("-dev", f"-config-file={file}", node="main", host=HOST, program=[program]) as agent:
+        eventually(lambda: agent.get("/v1/catalog/service/consul"), 30, "the catalog has the server's service")
+        yield Agent(agent.ports.http, agent.ports.dns)
 
 
 @pytest.fixture(scope="module")
@@ -105,9 +70,9 @@ def agents(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactor
     folder = tmp_path_factory.mktemp("agents")
     rostra = str(Path(sys.executable).with_name("rostra"))
     with ExitStack() as stack:
-        consul = stack.enter_context(running(shutil.which("consul") or "", folder / "consul", {}, grpc=False))
-        quirky = stack.enter_context(running(rostra, folder / "quirky", ALL_QUIRKS, grpc=True))
-        plain = stack.enter_context(running(rostra, folder / "plain", {}, grpc=True))
+        consul = stack.enter_context(running("consul", folder / "consul.json", {}))
+        quirky = stack.enter_context(running(rostra, folder / "quirky.json", ALL_QUIRKS))
+        plain = stack.enter_context(running(rostra, folder / "plain.json", {}))
         for agent in (consul, quirky, plain):
             for registration in CATALOG:
                 agent.register(registration)

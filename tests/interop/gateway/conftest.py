@@ -12,10 +12,8 @@ import importlib.util
 import json
 import re
 import socket
-import subprocess
 import sys
 import threading
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,11 +24,9 @@ import pytest
 
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
-
-from ...process.harness.ports import free_port
+from tests.support.consul import running_consul
 
 HOST = "127.0.0.61"
-START_S = 120.0
 
 
 def load_small(name: str) -> ModuleType:
@@ -89,30 +85,9 @@ class Server:
 
 @pytest.fixture(scope="module")
 def consul() -> Iterator[Server]:
-    """``consul agent -dev``, every port explicit."""
-    names = ("http", "dns", "grpc", "server", "serf-lan", "serf-wan")
-    ports = {name: free_port(HOST) for name in names}
-    flags = [flag for name, port in ports.items() for flag in (f"-{name}-port", str(port))]
-    settings = ["-node", "n1", "-bind", HOST, "-client", HOST, "-log-level", "err", "-hcl", "disable_update_check = true"]
-    process = subprocess.Popen(["consul", "agent", "-dev", *settings, *flags], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    server = Server(HOST, ports["http"])
-    try:
-        end = time.monotonic() + START_S
-        while True:
-            try:
-                passing = json.loads(server.ask("GET", "/v1/health/state/passing").body)
-                node = json.loads(server.ask("GET", "/v1/catalog/node/n1").body)["Node"]
-                # The leader registers the node first; its agent fills in the rest a moment later.
-                if passing and node["TaggedAddresses"] and node["Meta"]:
-                    break
-            except (OSError, ValueError, TypeError):
-                pass  # it is still starting
-            assert time.monotonic() < end, "Consul did not start"
-            time.sleep(0.05)
-        yield server
-    finally:
-        process.terminate()
-        process.wait(60)
+    """``consul agent -dev``."""
+    with running_consul("-dev", host=HOST) as agent:
+        yield Server(HOST, agent.ports.http)
 
 
 class Gateway:

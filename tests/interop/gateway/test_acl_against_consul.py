@@ -8,8 +8,6 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -18,14 +16,15 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from tests.support.consul import START_S, running_consul
+from tests.support.waiting import eventually
 from tests.unit.gateway.guarded import guarded_gateway
 
-from ...process.harness.ports import free_port
-from .conftest import HOST, START_S, Server
+from .conftest import HOST, Server
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 
-SETTINGS = 'disable_update_check = true\nacl { enabled = true default_policy = "deny" }\nperformance { raft_multiplier = 1 }'
+SETTINGS = 'acl { enabled = true default_policy = "deny" }\nperformance { raft_multiplier = 1 }'
 UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 MASKED = ("CreateIndex", "ModifyIndex", "Hash", "CreateTime", "ExpirationTime")
 NONE = "11111111-2222-3333-4444-555555555555"
@@ -220,34 +219,20 @@ GET token/$t1
 
 @pytest.fixture(scope="module")
 def guarded_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    """A Consul server with access control, every port explicit."""
-    folder = tmp_path_factory.mktemp("consul")
-    (folder / "settings.hcl").write_text(SETTINGS)
-    ports = {name: free_port(HOST) for name in ("http", "dns", "grpc", "server", "serf-lan", "serf-wan")}
-    flags = [flag for name, port in ports.items() for flag in (f"-{name}-port", str(port))]
-    place = ["-bind", HOST, "-client", HOST, "-node", "n1", "-data-dir", str(folder / "data"), "-config-file", str(folder / "settings.hcl")]
-    command = ["consul", "agent", "-server", "-bootstrap", *place, *flags]
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    try:
-        yield Server(HOST, ports["http"])
-    finally:
-        process.terminate()
-        process.wait(60)
+    """A Consul server with access control. ``bootstrap`` waits for it."""
+    flags = ("-server", "-bootstrap", f"-data-dir={tmp_path_factory.mktemp('consul')}", f"-hcl={SETTINGS}")
+    with running_consul(*flags, host=HOST, ready=None) as agent:
+        yield Server(HOST, agent.ports.http)
 
 
 def bootstrap(server: Server) -> dict[str, str]:
     """The first management token, as soon as the server can make it."""
-    end = time.monotonic() + START_S
-    while time.monotonic() < end:
-        try:
-            answer = server.ask("PUT", "/v1/acl/bootstrap")
-        except OSError:
-            answer = None
-        if answer is not None and answer.status == 200:
-            token: dict[str, str] = json.loads(answer.body)
-            return token
-        time.sleep(0.05)
-    raise AssertionError("access control did not begin")
+
+    def first_token() -> dict[str, str] | None:
+        answer = server.ask("PUT", "/v1/acl/bootstrap")
+        return json.loads(answer.body) if answer.status == 200 else None
+
+    return eventually(first_token, START_S, "access control has begun")
 
 
 def tell(server: Server) -> dict[str, tuple[int, Any]]:

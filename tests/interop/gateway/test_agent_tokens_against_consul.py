@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,17 +13,16 @@ import pytest
 from rostra.agent.tokens import FILE, AgentTokens
 from rostra.common.config import load
 from rostra.common.config.settings import Acl
+from tests.support.consul import knows_token, running_consul
 from tests.unit.gateway.guarded import guarded_gateway
 
-from ...process.harness.ports import free_port
-from .conftest import HOST, START_S, Server
+from .conftest import HOST, Server
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(120)]
 
 MASTER = "11111111-1111-1111-1111-111111111111"
 OTHER = "22222222-2222-2222-2222-222222222222"
 SETTINGS = f"""
-disable_update_check = true
 performance {{ raft_multiplier = 1 }}
 acl {{ enabled = true default_policy = "deny" enable_token_persistence = true tokens {{ master = "{MASTER}" }} }}
 """
@@ -56,31 +53,15 @@ POST default {}
 
 @contextmanager
 def consul(folder: Path) -> Iterator[Server]:
-    """A server on ``folder``, every port explicit, with the management token ``MASTER``."""
-    (folder / "settings.hcl").write_text(SETTINGS)
-    ports = {name: free_port(HOST) for name in ("http", "dns", "grpc", "server", "serf-lan", "serf-wan")}
-    flags = [flag for name, port in ports.items() for flag in (f"-{name}-port", str(port))]
-    place = ["-bind", HOST, "-client", HOST, "-node", "n1", "-data-dir", str(folder), "-config-file", str(folder / "settings.hcl")]
-    command = ["consul", "agent", "-server", "-bootstrap", *place, *flags]
-    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-    server = Server(HOST, ports["http"])
-    try:
-        end = time.monotonic() + START_S
-        while not own_token(server, MASTER):
-            assert time.monotonic() < end, "Consul did not start"
-            time.sleep(0.05)
-        yield server
-    finally:
-        process.terminate()
-        process.wait(60)
+    """A server on ``folder``, with the management token ``MASTER``."""
+    flags = ("-server", "-bootstrap", f"-data-dir={folder}", f"-hcl={SETTINGS}")
+    with running_consul(*flags, host=HOST, token=MASTER, ready=knows_token) as agent:
+        yield Server(HOST, agent.ports.http)
 
 
 def own_token(server: Server, secret: str = "") -> str:
     """The description of the token that a request acts for; empty if it is unknown."""
-    try:
-        answer = server.ask("GET", "/v1/acl/token/self", headers={"X-Consul-Token": secret} if secret else None)
-    except OSError:
-        return ""
+    answer = server.ask("GET", "/v1/acl/token/self", headers={"X-Consul-Token": secret} if secret else None)
     return str(json.loads(answer.body)["Description"]) if answer.status == 200 else ""
 
 

@@ -12,6 +12,7 @@ import time
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
+import httpx
 import pytest
 
 from rostra.agent.host import host_facts
@@ -377,9 +378,10 @@ def test_the_runtime_has_gauges_of_the_same_names(consul: Server) -> None:
 def test_a_watcher_of_coordinates_is_held_by_both(consul: Server, gateway: Gateway) -> None:
     for server in (consul, gateway.server):
         index = server.ask("GET", "/v1/coordinate/nodes").headers["x-consul-index"]
-        started = time.monotonic()
-        assert server.ask("GET", f"/v1/coordinate/nodes?index={int(index) + 1000}&wait=200ms").status == 200
-        assert time.monotonic() - started >= 0.2
+        target = f"/v1/coordinate/nodes?index={int(index) + 1000}"
+        assert server.ask("GET", f"{target}&wait=200ms").status == 200
+        with pytest.raises(httpx.ReadTimeout):
+            httpx.get(f"http://{server.host}:{server.port}{target}&wait=1m", timeout=httpx.Timeout(60, read=0.2), trust_env=False)
 
 
 def test_metrics_have_the_same_parts(consul: Server, gateway: Gateway) -> None:

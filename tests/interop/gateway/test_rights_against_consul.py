@@ -18,8 +18,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from ...process.harness.ports import Ports
-from ...process.harness.waiting import eventually
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..access.agents import GOSSIP_KEY, ROOT, guarded_consul, guarded_rostra
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(240)]

@@ -9,8 +9,7 @@ import json
 import os
 import signal
 import tempfile
-import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -21,8 +20,8 @@ from rostra.common.model.members import MemberStatus
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.swim.timing import LAN, Timing
 from rostra.gossip.wire.keyring import encode_key
-
-from ...process.harness.pressure import stretched
+from tests.support.consul import agent_command
+from tests.support.waiting import until
 
 STATUSES: Final = {1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 _numbers = itertools.count(1)
@@ -32,19 +31,6 @@ def loopback() -> str:
     """An address that no other test uses at the same time: there every port is free."""
     process = os.getpid()
     return f"127.{100 + process % 100}.{process // 100 % 250}.{next(_numbers) % 250 + 1}"
-
-
-async def until(condition: Callable[[], Any], at_most_s: float, what: str) -> float:
-    """Ask until it is so; how long it took."""
-    started = time.monotonic()
-    while True:
-        found = condition()
-        if asyncio.iscoroutine(found):
-            found = await found
-        if found:
-            return time.monotonic() - started
-        assert time.monotonic() - started < stretched(at_most_s), f"not within {at_most_s} s: {what}"
-        await asyncio.sleep(0.1)
 
 
 async def output_of(*command: str) -> str:
@@ -160,7 +146,7 @@ class Cluster:
 
     async def consul(self, name: str, *, server: bool = True, join: str = "") -> ConsulAgent:
         address = loopback()
-        command = ["consul", "agent", f"-node={name}", f"-bind={address}", f"-client={address}", f"-data-dir={self.folder / name}"]
+        command = agent_command(f"-data-dir={self.folder / name}", node=name, host=address)
         command += ["-server", "-bootstrap-expect=1"] if server else []
         if self.keys:
             command.append(f"-encrypt={encode_key(self.keys[0])}")

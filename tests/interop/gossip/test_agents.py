@@ -14,11 +14,12 @@ import httpx
 import pytest
 
 from rostra.gossip.wire.keyring import encode_key
+from tests.support.waiting import until
 
 from ...process.harness.http import PLAIN
 from ...process.harness.program import prepared_rostra
 from ...process.harness.running import Running
-from .peers import Agent, Cluster, listed_members, loopback, output_of, running_cluster, until
+from .peers import Agent, Cluster, listed_members, loopback, output_of, running_cluster
 
 pytestmark = [pytest.mark.interop("consul", "serf"), pytest.mark.timeout(180)]
 

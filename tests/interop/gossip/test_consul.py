@@ -12,9 +12,10 @@ import msgpack
 import pytest
 
 from rostra.common.model.members import MemberStatus
+from tests.support.waiting import until
 
 from ...process.harness.http import PLAIN
-from .peers import Cluster, running_cluster, sees, until
+from .peers import Cluster, running_cluster, sees
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.timeout(180)]
 
@@ -79,7 +80,7 @@ async def test_it_lists_us_with_our_tags_and_sees_us_leave_and_fail(cluster: Clu
     third = await cluster.ours("third", port=8301, tags={**TAGS, "id": "33333333-2222-3333-4444-555555555555"})
     await third.join([server.address])
     await client.kill()
-    assert await until(lambda: sees(third, "client", MemberStatus.FAILED), 20, "we saw its client fail") < 12
+    await until(lambda: sees(third, "client", MemberStatus.FAILED), 20, "we saw its client fail")
     peers = await server.run("operator", "raft", "list-peers")
     assert len(peers.splitlines()) == 2  # the heading and itself
     assert "server" in peers

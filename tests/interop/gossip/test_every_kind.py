@@ -22,11 +22,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import Stopwatch, eventually
+
 from ...process.harness.fork_server import enter
 from ...process.harness.lan import Host, Lan, reason_against
 from ...process.harness.program import Program
 from ...process.harness.running import Running
-from ...process.harness.waiting import Stopwatch, eventually
 from .peers import STATUSES
 
 DURATION_S = float(os.environ.get("ROSTRA_POOL_S", "0"))

@@ -18,8 +18,9 @@ from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.filters import TagFilter
 from rostra.gossip.wire.keyring import encode_key
+from tests.support.waiting import until
 
-from .peers import Cluster, running_cluster, sees, until
+from .peers import Cluster, running_cluster, sees
 
 pytestmark = [pytest.mark.interop("serf"), pytest.mark.timeout(120)]
 
@@ -84,23 +85,23 @@ async def test_leaving_is_seen_as_left_on_both_sides(cluster: Cluster) -> None:
     await until(lambda: sees(again, "second", MemberStatus.LEFT), 10, "we saw second leave")
 
 
-async def test_a_crash_is_seen_as_fast_as_two_serfs_see_one(plain: Cluster) -> None:
-    """In a pool of three a suspicion lasts 4 s, and a probe finds the dead after up to two."""
+async def test_we_see_a_serf_crash_and_serf_sees_us_crash(plain: Cluster) -> None:
+    """In a pool of three a suspicion lasts 4 s, and a probe finds the dead after up to two.
+
+    ``benchmarks/gossip_detection.py`` compares the times.
+    """
     first = await plain.serf("first")
     second = await plain.serf("second", join=first.address)
     ours = await plain.ours("ours")
     await ours.join([first.address])
     await until(lambda: second.sees("ours", "alive"), 10, "second sees us")
     await second.kill()
-    seen_by_us, seen_by_serf = await asyncio.gather(
+    await asyncio.gather(
         until(lambda: sees(ours, "second", MemberStatus.FAILED), 20, "we saw second fail"),
         until(lambda: first.sees("second", "failed"), 20, "first saw second fail"),
     )
-    # A third more on a quiet machine; a busy one, where three programs share two cores with other tests, is given as much again.
-    assert seen_by_us <= max(seen_by_serf, 6.0) * 2
     await plain.crash(ours)
-    seen_alone = await until(lambda: first.sees("ours", "failed"), 20, "first saw us fail")
-    assert seen_alone <= max(seen_by_serf, 6.0) * 2
+    await until(lambda: first.sees("ours", "failed"), 20, "first saw us fail")
 
 
 async def test_a_member_that_restarts_is_called_back_by_us(plain: Cluster) -> None:

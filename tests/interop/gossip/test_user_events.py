@@ -15,8 +15,10 @@ import httpx
 import msgpack
 import pytest
 
+from tests.support.waiting import until
+
 from ...process.harness.http import PLAIN
-from .peers import Agent, Cluster, SerfAgent, output_of, running_cluster, until
+from .peers import Agent, Cluster, SerfAgent, output_of, running_cluster
 from .test_agents import start
 
 pytestmark = [pytest.mark.interop("consul", "serf"), pytest.mark.timeout(180)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import re
-import shutil
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from ...process.harness.deployment import Deployment, dev_agent
+from tests.support.waiting import eventually
+
+from ...process.harness.deployment import Deployment, dev_agent, dev_consul
 from ...process.harness.newer import without_newer_fields
 from ...process.harness.program import Program
-from ...process.harness.running import Running
-from ...process.harness.waiting import eventually
 from . import servers
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.process]
@@ -40,18 +39,6 @@ class Both:
         return self.consul.api.get("/v1/agent/checks").json(), without_newer_fields(self.rostra.api.get("/v1/agent/checks").json())
 
 
-class _Consul(Deployment):
-    """A Consul in a deployment's place: it has the same flags but for those that are rostra's own."""
-
-    def __init__(self, folder: Path, like: Deployment) -> None:
-        super().__init__(folder, like.node, like.ports, like.commands)
-        self.program = Program([shutil.which("consul") or "consul"], {"DOCKER_HOST": os.environ["DOCKER_HOST"]})
-
-    def start(self, within_s: float = 30.0) -> None:
-        self.running["agent"] = Running(self.program, self.folder, self.commands["agent"])
-        eventually(lambda: self.api.get(f"/v1/health/node/{self.node}").json(), within_s, "Consul serves")
-
-
 @pytest.fixture(scope="module")
 def places(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Mapping[str, str]]:
     """Where the servers are, by name."""
@@ -68,13 +55,11 @@ def both(require: Callable[..., None], places: Mapping[str, str], tmp_path_facto
     require("consul")
     rostra = dev_agent(tmp_path_factory.mktemp("rostra"), *SCRIPTS, node=NODE)
     rostra.program = Program(rostra.program.command, {**rostra.program.environment, "DOCKER_HOST": os.environ["DOCKER_HOST"]})
-    consul = _Consul(folder := tmp_path_factory.mktemp("consul"), dev_agent(folder, *SCRIPTS, node=NODE))
     try:
-        consul.start()
         rostra.start()
-        yield Both(consul, rostra)
+        with dev_consul(tmp_path_factory.mktemp("consul"), *SCRIPTS, node=NODE) as consul:
+            yield Both(consul, rostra)
     finally:
-        consul.stop()
         rostra.stop()
 
 
@@ -274,7 +259,7 @@ def test_thresholds_are_met_alike(clean: Both, tmp_path: Path, codes: list[int],
     assert ours == theirs
 
 
-def history(deployment: _Consul | Deployment, folder: Path, codes: list[int], options: dict[str, Any]) -> list[str]:
+def history(deployment: Deployment, folder: Path, codes: list[int], options: dict[str, Any]) -> list[str]:
     """The check's status after each code. Its script waits before each step. Once it runs again, its last result has been seen."""
     folder.mkdir()
     step, begun = folder / "step", folder / "begun"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -11,11 +10,10 @@ import dns.rcode
 import dns.rdatatype
 import pytest
 
-from ...process.harness.deployment import Deployment, dev_agent
+from tests.support.waiting import eventually
+
+from ...process.harness.deployment import Deployment, dev_agent, dev_consul
 from ...process.harness.newer import without_newer_fields
-from ...process.harness.program import Program
-from ...process.harness.running import Running
-from ...process.harness.waiting import eventually
 
 pytestmark = [pytest.mark.interop("consul"), pytest.mark.process]
 
@@ -29,33 +27,20 @@ OWN = {"ID", "CreateIndex", "ModifyIndex", "NodeMeta", "Meta", "Definition"}
 SOON_S = 30.0
 
 
-class _Consul(Deployment):
-    """A Consul in a deployment's place: it is given the same flags."""
-
-    def start(self, within_s: float = SOON_S) -> None:
-        self.program = Program([shutil.which("consul") or "consul"])
-        self.running["agent"] = Running(self.program, self.folder, self.commands["agent"])
-        eventually(lambda: self.api.get(f"/v1/health/node/{self.node}").json(), within_s, "Consul serves")
-
-
 @pytest.fixture(scope="module")
 def both(require: Callable[..., None], tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Deployment, Deployment]]:
     """Consul and rostra, each with the same folder of definitions."""
     require("consul")
     flag = f"-config-dir={DEFINITIONS}"
     rostra = dev_agent(tmp_path_factory.mktemp("rostra"), flag, node=NODE)
-    like = dev_agent(folder := tmp_path_factory.mktemp("consul"), flag, node=NODE)
-    consul = _Consul(folder, NODE, like.ports, like.commands)
-    like.stop()
     try:
-        consul.start()
         rostra.start()
-        both = (consul, rostra)
-        listed = lambda: all(set(SERVICES) <= set(agent.api.get("/v1/catalog/services").json()) for agent in both)  # noqa: E731
-        eventually(listed, SOON_S, "all are registered")
-        yield both
+        with dev_consul(tmp_path_factory.mktemp("consul"), flag, node=NODE) as consul:
+            both = (consul, rostra)
+            listed = lambda: all(set(SERVICES) <= set(agent.api.get("/v1/catalog/services").json()) for agent in both)  # noqa: E731
+            eventually(listed, SOON_S, "all are registered")
+            yield both
     finally:
-        consul.stop()
         rostra.stop()
 
 

@@ -16,8 +16,9 @@ from typing import Any, Final
 import httpx
 import pytest
 
+from tests.support.ports import free_port
+
 from ...process.harness.http import PLAIN
-from ...process.harness.ports import free_port
 
 IS_ROOT: Final = os.geteuid() == 0
 FOLDER: Final = Path(os.environ.get("ROSTRA_PATRONI") or ("/opt/rostra-patroni" if IS_ROOT else Path.home() / ".cache/rostra-patroni"))

@@ -9,10 +9,11 @@ from typing import Final
 
 import httpx
 
+from tests.support.waiting import eventually
+
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import Deployment
 from ..harness.http import Json
-from ..harness.waiting import eventually
 
 ROOT: Final = "secret of the management token"
 RECOVERY: Final = "secret that only agents know"

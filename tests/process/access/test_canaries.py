@@ -19,11 +19,11 @@ from google.protobuf.descriptor import Descriptor, FieldDescriptor, MethodDescri
 from google.protobuf.message_factory import GetMessageClass
 
 import rostra.v1
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 from ..harness.deployment import HOST, Deployment, durable_agent
 from ..harness.http import PLAIN
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 

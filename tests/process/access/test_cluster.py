@@ -14,10 +14,10 @@ import httpx
 import pytest
 
 from rostra.v1 import dns_pb2, dns_pb2_grpc
+from tests.support.waiting import eventually
 
 from ..harness.http import index_of
 from ..harness.program import Program
-from ..harness.waiting import eventually
 from .guarded import DNS, FIND, RECOVERY, REFUSED, ROOT, UNKNOWN, Guarded, ask, status, waits
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

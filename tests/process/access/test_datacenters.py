@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.deployment import Deployment
-from ..harness.waiting import eventually
 from .guarded import REFUSED, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]

@@ -15,12 +15,12 @@ import httpx
 import pytest
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc, keys_pb2, keys_pb2_grpc
+from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet
 from ..deploy.previous import NoHistory, last_version, program_of
 from ..harness.deployment import Deployment, core_and_edge, six_processes
 from ..harness.http import index_of
-from ..harness.waiting import eventually
 from .guarded import REFUSED, ROOT, UNKNOWN, ask, status, waits
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]

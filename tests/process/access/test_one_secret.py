@@ -13,9 +13,9 @@ import grpc
 import pytest
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, keys_pb2, keys_pb2_grpc
+from tests.support.waiting import eventually
 
 from ..harness.deployment import Deployment, durable_agent, six_processes
-from ..harness.waiting import eventually
 from .guarded import REFUSED, ROOT, Guarded, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

@@ -28,11 +28,11 @@ from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import Deployment, six_processes
-from ..harness.ports import Ports
-from ..harness.waiting import eventually
 from ..tls.pki import Pki
 from ..tls.test_cluster import is_let_in, shown_by
 

@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..cluster.fleet import AGENTS, Fleet
 from ..harness.deployment import Deployment
-from ..harness.waiting import eventually
 from .guarded import REFUSED, ROOT, UNKNOWN, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

@@ -15,12 +15,12 @@ import grpc
 import pytest
 
 from rostra.v1 import acl_pb2, acl_pb2_grpc, keys_pb2, keys_pb2_grpc
+from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, QUICK, Fleet
 from ..deploy.previous import NoHistory, last_version, program_of
 from ..harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from ..harness.program import Program, prepared_rostra, this_rostra
-from ..harness.waiting import eventually
 from .guarded import REFUSED, ask
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]

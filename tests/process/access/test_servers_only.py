@@ -13,16 +13,16 @@ import pytest
 
 from rostra.common.rpc.who_may_call import Listener, Only, offered
 from rostra.v1 import consensus_pb2, raft_pb2
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
 from ..deploy.previous import NoHistory, last_version, program_of
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
 from ..harness.http import Api
-from ..harness.ports import Ports
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 from ..tls.pki import Pki
 
 pytestmark = pytest.mark.process

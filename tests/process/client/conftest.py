@@ -11,11 +11,11 @@ import httpx
 import pytest
 
 from rostra.client import Client
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 from ..harness.deployment import HOST, dev_agent
 from ..harness.http import PLAIN
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 
 KINDS = ["rostra", pytest.param("consul", marks=pytest.mark.interop("consul"))]
 PORTS = ("http", "dns", "grpc", "server", "serf-lan", "serf-wan")

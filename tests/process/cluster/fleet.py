@@ -15,10 +15,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.deployment import FAST, HOST, ROLES, Deployment
 from ..harness.lan import Lan
-from ..harness.ports import Ports
-from ..harness.waiting import eventually
 from .relay import Network
 
 AGENTS, ROLES_APART = "agents", "a process for each role"

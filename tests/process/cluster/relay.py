@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
-from ..harness.system import Ends, owners_of_connections
+from tests.support.system import Ends, owners_of_connections
 
 MAX_DATAGRAM: Final = 65_536
 

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

@@ -20,8 +20,8 @@ import pytest
 from rostra.v1 import catalog_pb2
 from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
+from tests.support.waiting import eventually
 
-from ..harness.waiting import eventually
 from ..local.test_at_once import assert_each_change_is_seen_at_once
 from ..local.test_checks import Web
 from .conftest import AS_AGENTS, BLOCKS

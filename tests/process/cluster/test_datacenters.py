@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from .fleet import AGENTS, FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]

@@ -11,9 +11,10 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.callers import Call, Callers
 from ..harness.http import PLAIN
-from ..harness.waiting import eventually
 from .conftest import AS_AGENTS
 from .fleet import ROLES_APART, Fleet, Node
 

@@ -8,12 +8,13 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ..harness.callers import Call, Callers
 from ..harness.deployment import HOST, Deployment, durable_agent, six_processes
 from ..harness.http import PLAIN, Api
 from ..harness.names import Resolver
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

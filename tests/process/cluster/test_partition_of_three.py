@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.lan import Lan, reason_against
-from ..harness.waiting import eventually
 from .fleet import AGENTS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..deploy.previous import NoHistory, last_version, program_of
-from ..harness.waiting import eventually
 from .fleet import AGENTS, ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]

@@ -12,10 +12,11 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..deploy import previous
 from ..harness import etcd
 from ..harness.http import index_of
-from ..harness.waiting import eventually
 from .fleet import AGENTS, ROLES_APART, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]

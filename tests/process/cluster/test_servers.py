@@ -10,8 +10,8 @@ from datetime import datetime
 import pytest
 
 from rostra.common.durations import parse_duration
+from tests.support.waiting import eventually
 
-from ..harness.waiting import eventually
 from . import hasty
 from .conftest import AS_AGENTS, BLOCKS
 from .fleet import FORMS, Fleet, Node

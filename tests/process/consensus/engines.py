@@ -24,8 +24,8 @@ from rostra.common.role_clients.consensus import (
 from rostra.common.rpc.channels import connect
 from rostra.errors import RostraError
 from rostra.version import COMMAND_LEVEL
+from tests.support.ports import free_port
 
-from ..harness.ports import free_port
 from ..harness.program import Program
 from ..harness.running import Running
 

@@ -13,12 +13,12 @@ from typing import Final
 from rostra.common.role_clients.consensus import CommittedEntry, ConsensusClient, Entries, SnapshotStart
 from rostra.common.rpc.channels import connect
 from rostra.version import COMMAND_LEVEL
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
 
 from ..harness.http import Api
-from ..harness.ports import Ports
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 
 FIRST_HOST: Final = 31
 START_LIMIT_S: Final = 30.0

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from .chaos import ON_ETCD, Chaos, on
 from .load import Load, check_reads, places
 from .servers import Log, Server, Servers

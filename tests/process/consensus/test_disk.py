@@ -15,11 +15,12 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.http import Api
-from ..harness.ports import Ports
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]
 

@@ -15,8 +15,8 @@ import pytest
 
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember
 from rostra.common.rpc.channels import connect
+from tests.support.waiting import eventually
 
-from ..harness.waiting import eventually
 from .servers import Server, Servers, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]

@@ -11,8 +11,9 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.http import PLAIN
-from ..harness.waiting import eventually
 from .chaos import ON_ETCD, on
 from .servers import Server, Servers, started
 

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.program import prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 from .servers import Server, Servers, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]

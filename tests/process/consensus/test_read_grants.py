@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from .servers import Servers, started
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(180)]

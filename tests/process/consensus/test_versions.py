@@ -16,9 +16,9 @@ from rostra.common.rpc.channels import connect
 from rostra.errors import RostraError, Unsupported
 from rostra.v1 import catalog_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from tests.support.waiting import eventually
 
 from ..harness.program import Program, prepared_rostra
-from ..harness.waiting import eventually
 from . import newer
 from .servers import Server, Servers, started
 

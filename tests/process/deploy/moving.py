@@ -6,12 +6,13 @@ import signal
 from collections.abc import Sequence
 from pathlib import Path
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.deployment import FAST
 from ..harness.http import Api
-from ..harness.ports import Ports
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 
 START_LIMIT_S = 60.0
 STOP_LIMIT_S = 30.0

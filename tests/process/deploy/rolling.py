@@ -18,10 +18,11 @@ from pathlib import Path
 
 import httpx
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.http import PLAIN
-from ..harness.ports import Ports
 from ..harness.program import Program, this_rostra
-from ..harness.waiting import eventually
 from .moving import Server, agreed_leader
 from .previous import last_version, program_of
 

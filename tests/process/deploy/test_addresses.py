@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.http import index_of
-from ..harness.ports import Ports
-from ..harness.waiting import eventually
 from .moving import Server, agreed_leader
 
 pytestmark = pytest.mark.process

@@ -14,11 +14,11 @@ from rostra.errors import Unsupported
 from rostra.v1 import catalog_pb2
 from rostra.v1.registration_pb2 import RegisterProgramRequest
 from rostra.v1.registration_pb2_grpc import RegistrationServiceStub
+from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
 from ..consensus.test_versions import nodes, propose, roll, state
 from ..harness.program import prepared_rostra
-from ..harness.waiting import eventually
 from .previous import NoHistory, first_version, program_of
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]

@@ -13,9 +13,10 @@ from typing import Any
 import pytest
 import yaml
 
+from tests.support.waiting import eventually
+
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 from .pods import TOOLS, Network, start_pod
 
 pytestmark = pytest.mark.process

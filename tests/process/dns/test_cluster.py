@@ -6,9 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..consensus.servers import Server, Servers
 from ..harness.names import Resolver
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -12,12 +12,13 @@ import dns.rcode
 import httpx
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.system import Listener, children, has_ended, listeners
+from tests.support.waiting import eventually
+
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
 from ..harness.http import PLAIN
-from ..harness.ports import free_port
-from ..harness.system import Listener, children, has_ended, listeners
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -11,11 +11,12 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ..harness.deployment import HOST, Deployment
 from ..harness.names import Resolver
-from ..harness.ports import free_port
 from ..harness.program import Program
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -11,8 +11,9 @@ import dns.message
 import dns.rdatatype
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.deployment import HOST, Deployment
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..consensus.servers import Server
-from ..harness.waiting import eventually
 from .cluster import PREFIX, both
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]

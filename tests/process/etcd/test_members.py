@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -19,9 +18,10 @@ from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.members import MOVE_ON_S, Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd.wire_pb2 import PutRequest, RangeRequest, WatchCreateRequest
+from tests.support.pressure import stretched
+from tests.support.virtual_time import pending_for, stopped_clock
 
 from ..harness.etcd import NETWORK, Etcd, Files, started
-from ..harness.pressure import stretched
 from ..tls.pki import Pki
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
@@ -76,15 +76,12 @@ async def test_a_member_that_hangs_delays_one_call_by_the_time_to_move_on_and_br
             await watch.read()
             etcd.members[0].pause()
             try:
-                began = time.monotonic()
-                await members.range(READ)
-                assert MOVE_ON_S <= time.monotonic() - began < stretched(MOVE_ON_S * 2)
+                await pending_for(0.9 * MOVE_ON_S, members.range(READ))
                 assert members.current != etcd.members[0].client
                 with pytest.raises(Unavailable):
                     await watch.read()
-                began = time.monotonic()
-                await members.range(READ)
-                assert time.monotonic() - began < MOVE_ON_S
+                with stopped_clock():
+                    await members.range(READ)
             finally:
                 etcd.members[0].resume()
 

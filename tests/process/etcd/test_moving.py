@@ -12,11 +12,12 @@ from types import TracebackType
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..consensus.servers import Server, Servers, started
 from ..harness import etcd
 from ..harness.etcd import Etcd
 from ..harness.http import PLAIN, index_of
-from ..harness.waiting import eventually
 from .cluster import NETWORK
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl")]

@@ -8,9 +8,10 @@ from contextlib import ExitStack
 from itertools import pairwise
 from types import TracebackType
 
+from tests.support.waiting import eventually
+
 from ..consensus.load import Load, Record, Seen, check_reads, places
 from ..consensus.servers import Log, Server, Servers
-from ..harness.waiting import eventually
 
 LIMIT_S = 12.0
 """Longer than a server holds a request, so that each one is answered."""

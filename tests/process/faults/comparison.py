@@ -6,8 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
+from tests.support.pressure import extra_s
+
 from ..harness.http import Json
-from ..harness.pressure import extra_s
 from . import checks, truth
 from .access import SERVICE
 from .calls import Answer, Calls

@@ -16,11 +16,12 @@ from typing import Final
 
 import httpx
 
+from tests.support.waiting import eventually
+
 from ..harness.http import PLAIN, Json
 from ..harness.lan import Host, Lan
 from ..harness.program import Program
 from ..harness.running import Running
-from ..harness.waiting import eventually
 from . import access
 from .services import FIRST_PORT, Services
 

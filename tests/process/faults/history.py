@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from ..harness.pressure import stretched
+from tests.support.pressure import stretched
 
 
 class Kind(enum.Enum):

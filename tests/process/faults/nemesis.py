@@ -17,7 +17,8 @@ from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from typing import Final
 
-from ..harness.pressure import overload, stretched
+from tests.support.pressure import overload, stretched
+
 from .access import SERVICE
 from .calls import Calls
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison

@@ -17,8 +17,9 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.pressure import stretched
+
 from ..harness.lan import Lan, reason_against
-from ..harness.pressure import stretched
 from . import checks
 from .calls import Calls
 from .comparison import Comparison

@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.lan import Lan, reason_against
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(60)]
 

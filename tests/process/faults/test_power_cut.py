@@ -18,13 +18,13 @@ import httpx
 import pytest
 
 from rostra.testing.addresses import NETWORK, Ports, addresses
+from tests.support.ports import free_port
+from tests.support.pressure import extra_s
+from tests.support.waiting import NOT_YET, Stopwatch, eventually
 
 from ..harness.http import PLAIN, Api
-from ..harness.ports import free_port
-from ..harness.pressure import extra_s
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import NOT_YET, Stopwatch, eventually
 from .comparison import LIMIT_S, WORK_S
 from .subject import other_rostra
 from .truth import instances_in, state_in

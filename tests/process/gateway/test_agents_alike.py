@@ -17,11 +17,12 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..harness.deployment import HOST, dev_agent
 from ..harness.http import PLAIN
 from ..harness.newer import without_newer_fields
-from ..harness.ports import Ports
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("consul"), pytest.mark.timeout(240)]
 

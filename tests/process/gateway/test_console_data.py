@@ -9,9 +9,10 @@ from typing import Any
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.deployment import Deployment
 from ..harness.http import PLAIN
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -10,9 +10,10 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -14,13 +14,14 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..consensus.load import Load, check_reads, places
 from ..consensus.servers import Servers
 from ..harness.http import Api
-from ..harness.ports import Ports
 from ..harness.program import prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 
 SECONDS = float(os.environ.get("ROSTRA_LINEARIZABLE_S", "10"))
 FIRST_HOST = 171

@@ -15,11 +15,11 @@ import pytest
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.hello import make_hello
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, keys_pb2, keys_pb2_grpc
+from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.deployment import HOST, durable_agent
 from ..harness.program import Program
-from ..harness.waiting import eventually
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 

@@ -14,11 +14,12 @@ import consul
 import httpx
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
 from ..harness.http import PLAIN
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -8,11 +8,12 @@ from typing import Any, Final
 
 import httpx
 
+from tests.support.ports import Ports, free_port
+from tests.support.waiting import eventually
+
 from ..harness.http import PLAIN, Api
-from ..harness.ports import Ports, free_port
 from ..harness.program import prepared_rostra
 from ..harness.running import Running
-from ..harness.waiting import eventually
 
 START_LIMIT_S: Final = 20.0
 STATUSES: Final = {1: "alive", 2: "leaving", 3: "left", 4: "failed"}

@@ -12,9 +12,9 @@ import grpc
 import pytest
 
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 from .agents import PATIENT, Agents, json
 
 pytestmark = pytest.mark.process

@@ -6,7 +6,8 @@ import re
 
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from .agents import Agents, json
 
 pytestmark = pytest.mark.process

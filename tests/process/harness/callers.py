@@ -10,8 +10,9 @@ from types import TracebackType
 
 import httpx
 
+from tests.support.pressure import stretched
+
 from .http import PLAIN
-from .pressure import stretched
 
 PAUSE_S = 0.01
 OK, SERVER_ERROR = 200, 500

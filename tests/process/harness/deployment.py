@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 import httpx
 
+from tests.support.consul import running_consul
+from tests.support.ports import Ports, free_port
+from tests.support.waiting import eventually
+
 from .http import PLAIN, Api
 from .names import Resolver
-from .ports import Ports, free_port
 from .program import prepared_rostra
 from .running import Running
-from .waiting import eventually
 
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
 HOST: Final = "127.0.0.1"
@@ -147,6 +150,17 @@ def dev_agent(folder: Path, *flags: str, node: str = "solo", token: str = "") ->
     deployment = Deployment(folder, node, ports, {"agent": ["agent", "-dev", f"-node={node}", *ports.flags(), *flags]})
     deployment.api.act_for(token)
     return deployment
+
+
+@contextmanager
+def dev_consul(folder: Path, *flags: str, node: str = "solo") -> Iterator[Deployment]:
+    """``consul agent -dev``, for tests that ask it as they ask ``dev_agent``: by ``api`` and ``dns``."""
+    with running_consul("-dev", *flags, node=node) as agent:
+        deployment = Deployment(folder, node, agent.ports, {})
+        try:
+            yield deployment
+        finally:
+            deployment.stop()
 
 
 def durable_agent(folder: Path, *flags: str, node: str = "kept", bind: str = HOST) -> Deployment:

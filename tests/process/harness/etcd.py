@@ -16,11 +16,11 @@ from typing import Any, Final
 import grpc
 
 from rostra.etcd import wire_pb2
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
-from .ports import free_port
 from .program import Program
 from .running import Running
-from .waiting import eventually
 
 NETWORK: Final = "127.39.0"
 START_LIMIT_S: Final = 20.0

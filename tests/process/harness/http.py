@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import httpx
 
-from .pressure import stretched
+from tests.support.pressure import stretched
 
 LIMIT_S = 5.0
 PLAIN: Final = {"trust_env": False, "verify": False}

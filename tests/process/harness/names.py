@@ -8,7 +8,7 @@ import dns.query
 import dns.rcode
 import dns.rdatatype
 
-from .pressure import stretched
+from tests.support.pressure import stretched
 
 LIMIT_S = 5.0
 

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import rostra
+from tests.support.pressure import stretched
 
 from . import prepared
-from .pressure import stretched
 
 COMMAND_LIMIT_S = 20.0
 

@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import IO
 
 from rostra.testing.forked import Forked
+from tests.support.pressure import stretched
+from tests.support.waiting import Stopwatch, eventually
 
 from . import prepared
-from .pressure import stretched
 from .program import Program
-from .waiting import Stopwatch, eventually
 
 END_LIMIT_S = 10.0
 

@@ -15,10 +15,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..consensus.chaos import ON_ETCD, Chaos, on
 from ..consensus.servers import Servers, started
 from ..harness.program import Program
-from ..harness.waiting import eventually
 from .checks import broken_fences, miscounted, too_early, unexplained
 from .clients import COUNTER, DELAYED_LOCK, LOCKS, Clients, Record
 from .model import Kind

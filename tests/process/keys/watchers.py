@@ -19,10 +19,10 @@ import httpx
 
 from rostra.v1 import keys_pb2
 from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+from tests.support.pressure import stretched
 
 from ..consensus.servers import Server
 from ..harness.http import PLAIN
-from ..harness.pressure import stretched
 from .clients import AFTER_FAILURE_S, END_LIMIT_S, Written
 from .model import Kind
 from .stores import CHANNEL_OPTIONS, Change, Store, Unanswered, Unclear, rpc_errors, seen_in

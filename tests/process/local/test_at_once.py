@@ -10,9 +10,10 @@ import dns.rdatatype
 import httpx
 import pytest
 
+from tests.support.waiting import eventually
+
 from ..harness.deployment import Deployment
 from ..harness.http import PLAIN
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

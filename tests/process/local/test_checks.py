@@ -15,9 +15,10 @@ import grpc
 import pytest
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ..harness.deployment import Deployment
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ..harness.deployment import Deployment
-from ..harness.ports import free_port
-from ..harness.waiting import eventually
 from ..tls.pki import Pki
 from .test_checks import statuses
 

@@ -11,9 +11,9 @@ import pytest
 
 from rostra.testing import Agent, AgentFailed, Cluster
 from rostra.testing.launcher import Launcher
+from tests.support.waiting import eventually
 
 from ..harness.names import Resolver
-from ..harness.waiting import eventually
 from .conftest import NETWORK
 
 pytestmark = pytest.mark.process

@@ -12,7 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from ..harness.waiting import eventually
+from tests.support.waiting import eventually
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.process

@@ -12,10 +12,11 @@ import pytest
 from grpc import aio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from tests.support.ports import Ports
+from tests.support.waiting import eventually
+
 from ..consensus.servers import Server, Servers
-from ..harness.ports import Ports
 from ..harness.program import Program
-from ..harness.waiting import eventually
 from .pki import Pki
 
 pytestmark = pytest.mark.process

@@ -16,10 +16,11 @@ import grpc
 import httpx
 import pytest
 
+from tests.support.ports import free_port
+
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
 from ..harness.http import PLAIN
-from ..harness.ports import free_port
 from .pki import Pki
 from .test_cluster import is_let_in, shown_by
 

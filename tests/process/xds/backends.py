@@ -8,8 +8,9 @@ from typing import Any
 
 import grpc
 
+from tests.support.ports import free_port
+
 from ..harness.deployment import HOST
-from ..harness.ports import free_port
 
 HOLD_S = 30.0
 

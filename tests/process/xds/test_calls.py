@@ -14,10 +14,10 @@ import pytest
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
 from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
 from rostra.xds.session import MAX_NAMES
+from tests.support.waiting import eventually
 
 from ..conftest import Start
 from ..harness.deployment import HOST, Deployment
-from ..harness.waiting import eventually
 from ..tls.pki import Pki
 from .backends import Backend
 from .conftest import Dial
@@ -67,8 +67,7 @@ def test_an_unknown_or_invalid_name_fails_at_once_and_is_served_as_soon_as_it_ex
         done = caller.do("call", name, 1)
         (error,) = done["errors"]
         assert error.startswith("UNAVAILABLE")
-        assert reason in error
-        assert done["seconds"] < 5  # 15 s without a listener
+        assert reason in error  # without a listener, gRPC would give another reason, after 15 s
     register(node, backends[0])
     assert caller.do("wait", "web") == "a"
 

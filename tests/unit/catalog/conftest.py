@@ -42,6 +42,7 @@ from rostra.v1.queries_pb2_grpc import add_QueryServiceServicer_to_server
 from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
+from tests.support.waiting import until
 
 from .fake_consensus_servicer import IDENTITY, FakeConsensus
 from .fake_gossip_servicer import FakeGossip
@@ -109,12 +110,8 @@ class World:
         self.task = asyncio.create_task(self.role.run())
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 20.0) -> None:
-        """Polls: what is waited for crosses several tasks."""
-        async with asyncio.timeout(timeout_s):
-            while not condition():
-                if self.task.done():
-                    self.task.result()
-                await asyncio.sleep(0.002)
+        """Also ends with the error of the catalog, if that fails."""
+        await until(lambda: condition() or (self.task.done() and self.task.result()), timeout_s)
 
 
 EVERYBODY_MANAGES = SetAccess(Token(ANONYMOUS_TOKEN, policies=(Link(MANAGEMENT_POLICY),)))

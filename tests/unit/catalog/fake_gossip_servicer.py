@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import AsyncIterator
 from typing import Any
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Unavailable
 from rostra.v1 import gossip_pb2 as pb
+from tests.support.waiting import until
 
 from .partial import Partial
 
@@ -67,8 +69,7 @@ class FakeGossip(Partial):
         return pb.SendUserEventResponse(ltime=self.user_events)
 
     async def _wake(self) -> None:
-        while self.hangs:  # noqa: ASYNC110 - a test sets it
-            await asyncio.sleep(0.002)
+        await until(lambda: not self.hangs, math.inf)
 
     async def GetStatus(self, request: Any, context: Any) -> pb.GetStatusResponse:
         await self._wake()

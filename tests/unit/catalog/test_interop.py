@@ -7,12 +7,9 @@ indexes moved.
 from __future__ import annotations
 
 import json
-import subprocess
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator, Sequence
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -20,7 +17,7 @@ import pytest
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service, Weights
 from rostra.common.model.commands import check_command
 from rostra.errors import RostraError
-from tests.process.harness.ports import free_port
+from tests.support.consul import running_consul
 
 from .helpers import ID_1, ID_2, ID_3, Book
 
@@ -149,29 +146,10 @@ class Consul:
 
 
 @pytest.fixture(scope="module")
-def consul(tmp_path_factory: pytest.TempPathFactory, require: Any) -> Iterator[Consul]:
+def consul(require: Any) -> Iterator[Consul]:
     require("consul")
-    folder: Path = tmp_path_factory.mktemp("consul")
-    http, *others = (free_port() for _ in range(4))
-    ports = {"dns": -1, "grpc": -1, "http": http, **dict(zip(("serf_lan", "serf_wan", "server"), others, strict=True))}
-    (folder / "ports.json").write_text(json.dumps({"ports": ports}))
-    command = ["consul", "agent", "-dev", "-node", "real", "-config-file", str(folder / "ports.json")]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            peer, deadline = Consul(http), time.monotonic() + 120
-            while not _is_up(peer):
-                assert time.monotonic() < deadline, "consul did not start"
-                time.sleep(0.05)
-            yield peer
-        finally:
-            process.terminate()
-
-
-def _is_up(peer: Consul) -> bool:
-    try:
-        return any(node["Node"] == "real" for node in peer.get("/v1/catalog/nodes"))
-    except (OSError, ValueError):
-        return False
+    with running_consul("-dev", node="real") as agent:
+        yield Consul(agent.ports.http)
 
 
 class Ours:

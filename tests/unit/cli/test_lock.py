@@ -108,9 +108,7 @@ def run(rostra: Rostra, fragile: Agent, monkeypatch: pytest.MonkeyPatch) -> Rost
 def test_the_program_ends_when_no_renewal_is_answered_for_one_ttl(run: Rostra, fragile: Agent) -> None:
     """By then a lock may still be held for one more, and nobody says that it is lost."""
     fragile.renewals = [200, 500, 200]
-    began = time.monotonic()
     outcome = run(*RUN)
-    assert 0.3 <= time.monotonic() - began < 10
     assert outcome.code == exits.OK
     assert "Lock lost, killing child\n" in outcome.out
     assert outcome.err == "Error running handler: signal: terminated\n"

@@ -113,13 +113,3 @@ async def small_agent(path: str = "", tls: ssl.SSLContext | None = None) -> Asyn
         server.close()
         agent.hang_up()
         await asyncio.sleep(0)
-
-
-async def until(condition: Callable[[], Awaitable[bool] | bool]) -> None:
-    """Returns when the condition is true."""
-    async with asyncio.timeout(20):
-        while True:
-            found = condition()
-            if found if isinstance(found, bool) else await found:
-                return
-            await asyncio.sleep(0.001)

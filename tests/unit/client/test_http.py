@@ -9,8 +9,9 @@ import pytest
 
 from rostra.client import BadAnswer, Client, ClientError, Forbidden, NotReachable, OutcomeUnknown, Refused
 from rostra.errors import NoServers, NotReady, NotServed
+from tests.support.waiting import until
 
-from .small_agent import Hangup, Request, SmallAgent, answer, small_agent, until
+from .small_agent import Hangup, Request, SmallAgent, answer, small_agent
 
 ENTRY = {"Key": "a", "Value": "MQ==", "Flags": 0, "ModifyIndex": 7, "LockIndex": 0, "CreateIndex": 7}
 

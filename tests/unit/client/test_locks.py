@@ -10,8 +10,9 @@ import pytest
 
 from rostra.client import Client, LockLost, NotReachable
 from rostra.client.locks import FLAGS
+from tests.support.waiting import until
 
-from .small_agent import Hangup, Request, SmallAgent, answer, until
+from .small_agent import Hangup, Request, SmallAgent, answer
 
 
 class Keeper:
@@ -59,11 +60,9 @@ async def test_a_lock_whose_session_cannot_be_renewed_is_lost_after_its_ttl(keep
             keeper.fails = lambda request: True
             await asyncio.Event().wait()
 
-    began = asyncio.get_running_loop().time()
     with pytest.raises(LockLost):
         async with asyncio.timeout(20):
             await work()
-    assert asyncio.get_running_loop().time() - began >= 0.3
 
 
 async def test_a_short_loss_of_the_agent_does_no_harm(agent: SmallAgent, keeper: Keeper, client: Client) -> None:

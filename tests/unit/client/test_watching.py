@@ -8,8 +8,9 @@ from collections import Counter
 import pytest
 
 from rostra.client import Client, Forbidden, NotFound, NotReachable
+from tests.support.waiting import until
 
-from .small_agent import Hangup, Request, SmallAgent, answer, until
+from .small_agent import Hangup, Request, SmallAgent, answer
 
 
 def instance(name: str, status: str = "passing", weight: int = 1, output: str = "") -> dict[str, object]:

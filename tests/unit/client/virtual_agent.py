@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl
 
 from rostra.client.connection import Answer
 from rostra.common.durations import parse_duration
-from tests.unit.consensus.etcd import virtual_time
+from tests.support import virtual_time
 
 Result = TypeVar("Result")
 

@@ -13,8 +13,7 @@ from rostra.common.rpc import doors
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.errors import AddressTaken, Unavailable
-
-from ...process.harness.ports import free_port
+from tests.support.ports import free_port
 
 
 def test_a_unix_socket_has_its_permissions_before_anybody_can_connect(tmp_path: Path) -> None:

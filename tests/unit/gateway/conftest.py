@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass
 
 import msgspec
@@ -86,15 +86,6 @@ class Connection:
         with contextlib.suppress(ConnectionError):
             await self.reader.read()
         return True
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    """Lets the loop turn until it is so. What takes time is looked at once a millisecond."""
-    turns = 0
-    async with asyncio.timeout(60):
-        while not condition():
-            turns += 1
-            await asyncio.sleep(0 if turns < 100 else 0.001)
 
 
 def requests_shown(way: str) -> float:

@@ -35,8 +35,7 @@ from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.streams import StreamDecoder
 from rostra.gossip.wire.tags import encode_tags
 from rostra.gossip.wire.versions import OURS
-
-from ...process.harness.ports import free_port
+from tests.support.ports import free_port
 
 QUICK = structs.replace(
     LAN, probe_interval_s=30.0, gossip_interval_s=0.01, leave_propagate_delay_s=0.02, broadcast_timeout_s=1.0, query_timeout_mult=3000

@@ -26,8 +26,7 @@ from rostra.gossip.storage import PoolStorage
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.keyring import encode_key
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
-
-from ...process.harness.ports import free_port
+from tests.support.ports import free_port
 
 QUICK = structs.replace(
     LAN, probe_interval_s=30.0, gossip_interval_s=0.01, leave_propagate_delay_s=0.02, broadcast_timeout_s=1.0, query_timeout_mult=3000

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import time
+import itertools
 
 import pytest
 from hypothesis import given
@@ -15,6 +15,7 @@ from rostra.common.model.topics import node_check_key, node_service_key
 from rostra.consensus.service.limits import Limits
 from rostra.local.anti_entropy import CHECKS_AT_ONCE, AntiEntropy, Step
 from rostra.local.core import LocalState
+from tests.support.work import counted_lines
 
 from .small_catalog import SmallCatalog
 
@@ -352,23 +353,20 @@ def test_the_node_is_told_first() -> None:
 def test_what_an_output_costs_does_not_grow_with_how_many_are_held_back() -> None:
     """An agent with thousands of checks, each of which says something else each time, has thousands of outputs held back."""
 
-    def cost_of_a_heartbeat_s(checks: int) -> float:
+    def lines_for_a_heartbeat(checks: int) -> float:
         pair = Pair()
         for number in range(checks):
             pair.state.register_check(replace(ttl(), check_id=f"c{number}", name="c"), 0.0)
         pair.compare()
-        costs = []
-        for turn in range(3):
-            started = time.process_time()
-            for number in range(checks):
+        with counted_lines() as lines:
+            for turn, number in itertools.product(range(2), range(checks)):
                 pair.state.update_ttl(f"c{number}", HealthStatus.CRITICAL, f"turn {turn}", 1.0)
                 pair.push(1.0)
                 _ = pair.entropy.deadline, pair.state.deadline
-            costs.append((time.process_time() - started) / checks)
         assert pair.entropy.deadline == 301.0
-        return min(costs)
+        return lines() / checks
 
-    assert cost_of_a_heartbeat_s(3000) < 5 * cost_of_a_heartbeat_s(100)
+    assert lines_for_a_heartbeat(500) < 1.2 * lines_for_a_heartbeat(50)
 
 
 @pytest.mark.parametrize("check_id", ["serfHealth", "SERFHEALTH"])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 
 import pytest
 
@@ -14,6 +14,7 @@ from rostra.local.changes import MAX_WAITING, Change, Changes
 from rostra.local.core import LocalState
 from rostra.local.records import Registered
 from rostra.local.storage import LocalStore
+from tests.support.waiting import until
 
 
 class Disk(LocalStore):
@@ -80,12 +81,6 @@ def add(name: str, port: int = 0) -> Change:
 
 def remove(name: str) -> Change:
     return lambda state, now: state.deregister_service(name, now)
-
-
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60.0):
-        while not condition():  # noqa: ASYNC110 - a thread is what is waited for
-            await asyncio.sleep(0)
 
 
 async def test_a_change_is_on_disk_when_it_is_acknowledged(bench: Bench) -> None:

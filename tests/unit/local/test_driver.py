@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import logging
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
@@ -18,6 +18,8 @@ from rostra.local.core import Definitions, LocalState
 from rostra.local.driver import LocalDriver
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
 from .test_push import Cluster
 
@@ -73,12 +75,6 @@ async def living(
         life.driver.close()
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60.0):
-        while not condition():  # noqa: ASYNC110 - what is waited for has no event
-            await asyncio.sleep(0.001)
-
-
 async def test_registrations_maintenance_and_ttl_states_are_there_after_a_restart(tmp_path: Path) -> None:
     async with living(tmp_path) as life:
         await life.driver.change(lambda state, now: state.register_service(WEB, [ttl("w")], now=now))
@@ -129,7 +125,7 @@ async def test_a_service_that_is_critical_for_too_long_is_deregistered_for_good(
         await life.driver.change(lambda state, now: state.register_service(WEB, [check], now=now))
         await life.driver.change(lambda state, now: state.register_service(Service("db", "db"), [], now=now))
         life.driver.state.observe("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 30.0)
-        await asyncio.sleep(0.02)
+        await skip(0.02)
         assert list(life.driver.state.services()) == ["db", "web"]
         life.driver.state.observe("c", HealthStatus.PASSING, "", 0.0)
         life.driver.state.observe("c", HealthStatus.CRITICAL, "", asyncio.get_running_loop().time() - 61.0)

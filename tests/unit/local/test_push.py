@@ -20,6 +20,7 @@ from rostra.errors import BadRequest, NoLeader, RostraError, UnknownOutcome
 from rostra.local import push
 from rostra.local.core import LocalState
 from rostra.local.push import Push, full_sync_interval_s
+from tests.support.waiting import until
 
 from .small_catalog import SmallCatalog
 
@@ -125,10 +126,8 @@ class Bench:
     async def until(self, condition: Callable[[], bool]) -> None:
         task = asyncio.create_task(self.push.run())
         try:
-            async with asyncio.timeout(60.0):
-                while not condition():
-                    assert not task.done() or task.result()
-                    await asyncio.sleep(0.001)
+            await until(lambda: condition() or task.done())
+            assert not task.done() or task.result()
             for _ in range(5):  # turns in which the push hears how a write ended that the condition saw begin
                 await asyncio.sleep(0)
         finally:

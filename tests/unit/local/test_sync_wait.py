@@ -15,8 +15,8 @@ from rostra.common.model.changes import Command
 from rostra.errors import Conflict, NoLeader
 from rostra.local import push
 from rostra.local.push import SYNC_WAIT_MAX_S
+from tests.support.virtual_time import run
 
-from .fake_clock import run
 from .test_push import Bench, Cluster, names
 
 WRITE_S = 0.005

@@ -14,10 +14,10 @@ import dns.rdatatype
 import httpx
 
 from rostra.client import Client
+from tests.support.pressure import stretched
 
 from ...harness.deployment import HOST, Deployment
 from ...harness.http import PLAIN
-from ...harness.pressure import stretched
 
 KEPT_S = 0.5
 """How long an answer of DNS is used, although its TTL is 0."""

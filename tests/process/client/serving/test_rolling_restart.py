@@ -6,10 +6,11 @@ import signal
 
 import pytest
 
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
 from ...harness.deployment import HOST, Deployment
-from ...harness.ports import free_port
 from ...harness.running import Running
-from ...harness.waiting import eventually
 from .conftest import Serve, processes
 from .load import Load
 

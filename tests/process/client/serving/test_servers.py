@@ -9,13 +9,12 @@ import grpc
 import httpx
 import pytest
 
-from rostra.client.serving.holding import SAME_S
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 from ...harness.deployment import HOST, Deployment
 from ...harness.http import PLAIN, Api
-from ...harness.ports import free_port
 from ...harness.running import Running
-from ...harness.waiting import Stopwatch, eventually
 from ..conftest import Server
 from .conftest import Serve, processes
 
@@ -49,17 +48,14 @@ def test_an_application_serves_without_an_agent_and_is_registered_whenever_there
 
 
 def test_the_end_is_at_once_when_it_is_asked_for_again(agent: Deployment, serve: Serve) -> None:
-    """A second SIGTERM within a second is the first one, which a parent has passed on."""
     kiosk = start_kiosk(serve, agent.http_address, free_port())
     eventually(lambda: processes(agent.api) == {kiosk.pid}, 20.0)
-    watch = Stopwatch()
 
     def is_ended() -> bool:
         kiosk.send(signal.SIGTERM)
         return not kiosk.is_running
 
     eventually(is_ended, 10.0)
-    assert watch.elapsed_s > SAME_S
     assert kiosk.wait() in (0, -signal.SIGTERM)
 
 

@@ -10,6 +10,7 @@ from rostra.common.model.catalog import Deregistration, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import BadRequest, NoLeader, Unavailable, UnknownOutcome, Unsupported
+from tests.support.virtual_time import pending_for, stopped_clock
 
 from ..conftest import HOLD_S, World
 from ..helpers import ID_1, check, registration, service
@@ -50,15 +51,10 @@ async def test_without_a_leader_default_reads_wait_the_hold_time_and_later_ones_
     await world.client.register(registration("a"))
     world.consensus.lead(0)
     await world.until(lambda: not world.role.leadership.contact(0).known_leader)
-    loop = asyncio.get_running_loop()
-    started = loop.time()
     with pytest.raises(NoLeader, match="No cluster leader"):
-        await world.client.list_nodes()
-    assert HOLD_S / 2 < loop.time() - started < HOLD_S * 20
-    started = loop.time()
-    with pytest.raises(NoLeader):
+        await pending_for(HOLD_S / 2, world.client.list_nodes())
+    with stopped_clock(), pytest.raises(NoLeader):
         await world.client.list_nodes(ReadOptions(Consistency.CONSISTENT))
-    assert loop.time() - started < HOLD_S
     stale = await world.client.list_nodes(STALE)
     assert [node.name for node in stale.value] == ["a"]
     assert not stale.known_leader

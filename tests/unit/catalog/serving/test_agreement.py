@@ -21,7 +21,7 @@ from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import NoLeader, NotReady
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc
-from tests.unit.common.views.fake_catalog import until
+from tests.support.waiting import until
 
 from ..conftest import World, stop
 from ..discovery.test_operators import Servers

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import json
 import stat
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -45,6 +45,7 @@ from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
+from tests.support.waiting import until
 
 from ..conftest import World, stop
 
@@ -226,14 +227,6 @@ def ends_with(path: Path, text: bytes) -> bool:
     return path.is_file() and path.read_bytes().endswith(text)
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    for _ in range(5000):
-        if condition():
-            return
-        await asyncio.sleep(0.001)
-    raise AssertionError
-
-
 async def test_the_file_is_rotated_and_only_for_its_owner(tmp_path: Path) -> None:
     path = tmp_path / "logs" / "audit.json"
     file = AuditFile(AuditSettings(path, rotate_bytes=250, rotate_max_files=2))
@@ -255,7 +248,9 @@ async def test_a_file_that_cannot_be_opened_prevents_the_start(tmp_path: Path) -
         await AuditFile(AuditSettings(tmp_path / "file" / "audit.json")).open()
 
 
-async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
     monkeypatch.setattr(audit_file, "TRY_AGAIN_S", 0.01)
     monkeypatch.setattr(audit_file, "MAX_QUEUE_BYTES", 10)
     path = tmp_path / "audit.json"
@@ -265,7 +260,7 @@ async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(tmp_path: Pa
     task = asyncio.create_task(file.run())
     for text in (b"one\n", b"two\n", b"three\n"):
         file.append(text)
-    await asyncio.sleep(0.03)
+    await until(lambda: caplog.records)
     path.unlink()
     await until(partial(ends_with, path, b"two\n"))
     file.append(b"four\n")

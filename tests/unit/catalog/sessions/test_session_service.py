@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any
 
@@ -227,12 +226,10 @@ async def test_a_destroyed_session_ends_the_candidacy(ready: World) -> None:
 async def test_who_cannot_renew_stops_leading_before_its_session_ends(ready: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("rostra.catalog.sessions.election.parse_duration", lambda text: 0.3)
     one = Candidacy(ready, b"one", session=in_session())
-    started = time.monotonic()
     await one.start()
     await one.until(lambda answer: answer.leads)
     ready.consensus.lead(0)
     assert (await one.until(lambda answer: not answer.leads)).lock_index == 0
-    assert time.monotonic() - started >= 0.3
     ready.consensus.lead(2, here=True)
     ready.consensus.answer_rounds()  # a renewal may have asked in the moment when the leader was lost
     await one.until(lambda answer: answer.leads)

@@ -2,8 +2,15 @@
 
 from __future__ import annotations
 
+import signal
 import subprocess
 import sys
+from concurrent.futures import Future
+from unittest.mock import Mock, call
+
+import pytest
+
+from rostra.client.serving import holding
 
 FORK = """
 import os, signal, time
@@ -28,3 +35,23 @@ def test_a_child_that_the_application_forks_ends_at_sigterm() -> None:
     """It has inherited the handler, but not the thread."""
     done = subprocess.run([sys.executable, "-W", "ignore", "-c", FORK], capture_output=True, text=True, check=True, timeout=30)
     assert done.stdout == "-15\n"
+
+
+def test_a_sigterm_within_a_second_of_the_first_is_the_same_one(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A parent has passed it on. A later one ends the server at once."""
+    presence, server = Mock(over=Future()), Mock()
+    monkeypatch.setattr(holding, "time", Mock(monotonic=iter([100.0, 100.9, 101.1]).__next__))
+    monkeypatch.setattr(holding, "is_gunicorn", lambda: False)
+    before = {number: signal.signal(number, lambda number, _: server(number)) for number in (signal.SIGTERM, signal.SIGINT)}
+    hold = holding.Hold(presence)
+    try:
+        signal.raise_signal(signal.SIGTERM)
+        signal.raise_signal(signal.SIGTERM)
+        assert (presence.leave.mock_calls, server.mock_calls) == ([call()], [])
+        signal.raise_signal(signal.SIGTERM)
+        assert presence.leave.mock_calls == [call(), call(at_once=True)]
+        assert server.mock_calls == [call(signal.SIGTERM), call(signal.SIGINT)]
+    finally:
+        hold.release()
+        for number, handler in before.items():
+            signal.signal(number, handler)

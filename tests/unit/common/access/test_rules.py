@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import time
 
 import pytest
 from hypothesis import given
@@ -141,14 +140,14 @@ def test_length_rules_and_warnings_have_limits() -> None:
 @pytest.mark.parametrize(
     "part", ["x=1 ", '{"', "{", "[", '"\\"', ",", ", ", "/*", "/**/", "<<A\n", "key{", 'a"" ', "\\", "0", '{"key":{"":[{', "key=[],"]
 )
+@pytest.mark.long
+@pytest.mark.timeout(120)
 def test_no_text_takes_quadratic_time(part: str) -> None:
-    """The longest texts take less than a second of the processor; a quadratic step takes minutes."""
+    """The longest texts take less than a second of the processor; a quadratic step takes minutes, and meets the timeout."""
     for start in ("", "{", '{"key": "', "x = "):
         text = (start + part * MAX_LENGTH)[:MAX_LENGTH]
-        began = time.process_time()
         with contextlib.suppress(BadRequest):
             read_rules(text)
-        assert time.process_time() - began < 5
 
 
 PARTS = ["{", "}", "[", "]", '"', ",", "=", ":", " ", "\n", "\\", "key", "acl", "policy", '"read"', '"a"', "\ud800"]

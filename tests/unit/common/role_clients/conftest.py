@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Coroutine, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -46,6 +45,7 @@ from rostra.v1 import (
     event_pb2_grpc,
     gossip_pb2_grpc,
 )
+from tests.support.waiting import until
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 
@@ -116,14 +116,6 @@ class World:
     async def settled(self) -> None:
         """Until the node is in its own catalog and the views show it."""
         await until(lambda: self.local_role.ready and self.hub.ready)
-
-
-async def until(condition: Callable[[], bool], limit_s: float = 60.0) -> None:
-    """Waits for a condition; fails after the limit."""
-    end = time.monotonic() + limit_s
-    while not condition():
-        assert time.monotonic() < end, "the condition did not come true in time"
-        await asyncio.sleep(0.01)
 
 
 @pytest.fixture(params=["socket", "in-process"])

@@ -36,7 +36,8 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.gossip.feed import Feed
 from rostra.gossip.pool import PoolWatch
-from tests.unit.common.role_clients.conftest import IDENTITY, World, until
+from tests.support.waiting import until
+from tests.unit.common.role_clients.conftest import IDENTITY, World
 
 LIMIT_S = 30.0
 WEB = Registration(Node("db1", "127.0.0.9"), service=Service("web", "web", port=80))

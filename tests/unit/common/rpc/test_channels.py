@@ -29,8 +29,7 @@ from rostra.common.tls.material import utc_now
 from rostra.errors import BadRequest, NotLeader, RostraError, Unavailable
 from rostra.v1 import catalog_stream_pb2 as stream_pb2
 from rostra.v1 import catalog_stream_pb2_grpc, common_pb2, dns_pb2, dns_pb2_grpc, gossip_pb2, gossip_pb2_grpc
-
-from ....process.harness.ports import free_port
+from tests.support.ports import free_port
 
 LIMIT_S = 30.0
 """For what takes milliseconds."""

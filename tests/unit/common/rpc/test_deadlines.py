@@ -5,12 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from rostra.common.rpc.deadlines import TICK_S, Deadlines
-
-
-async def until_told(told: list[str], count: int) -> None:
-    async with asyncio.timeout(10):
-        while len(told) < count:  # noqa: ASYNC110 (what is told is a list)
-            await asyncio.sleep(0.001)
+from tests.support.waiting import until
 
 
 async def test_things_are_told_in_the_order_of_their_deadlines_and_never_early() -> None:
@@ -27,7 +22,7 @@ async def test_things_are_told_in_the_order_of_their_deadlines_and_never_early()
         deadlines.add(thing, deadline)
     deadlines.add("gone", begin + 2 * TICK_S)
     deadlines.discard("gone")
-    await until_told(told, 3)
+    await until(lambda: len(told) >= 3)
     assert told == ["early", "between", "late"]
     assert all(times[thing] >= deadline for thing, deadline in due.items())
 
@@ -45,7 +40,7 @@ async def test_one_that_is_told_may_take_others_away_and_add_more() -> None:
     now = asyncio.get_running_loop().time()
     deadlines.add("first", now)
     deadlines.add("second", now)
-    await until_told(told, 2)
+    await until(lambda: len(told) >= 2)
     assert told == ["first", "third"]
 
 
@@ -55,5 +50,5 @@ async def test_nothing_is_told_after_clear() -> None:
     deadlines.add("a", 0.0)
     deadlines.clear()
     deadlines.add("b", 0.0)
-    await until_told(told, 1)
+    await until(lambda: len(told) >= 1)
     assert told == ["b"]

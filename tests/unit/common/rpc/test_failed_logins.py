@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import time
+from types import SimpleNamespace
 
 import pytest
 
 from rostra.common.rpc import failed_logins
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.errors import Busy, PermissionDenied
+from tests.support.virtual_time import START_S, in_virtual_time
 
 NEVER = 1e-6
 """A rate at which no token comes back during a test."""
@@ -41,10 +42,13 @@ async def test_failures_that_come_at_once_are_limited_for_their_source_only(monk
     assert await log_in(limit, "bad 0", "b") == "refused"
 
 
-async def test_beyond_the_limit_new_credentials_are_verified_at_the_rate() -> None:
-    began, limit = time.monotonic(), FailureLimit(1, 100)
+@in_virtual_time
+async def test_beyond_the_limit_new_credentials_are_verified_at_the_rate(monkeypatch: pytest.MonkeyPatch) -> None:
+    loop = asyncio.get_running_loop()
+    monkeypatch.setattr(failed_logins, "time", SimpleNamespace(monotonic=loop.time))
+    limit = FailureLimit(1, 64)
     assert await asyncio.gather(*(log_in(limit, name) for name in ("a", "b", "c", "d", "good"))) == ["refused"] * 4 + ["accepted"]
-    assert time.monotonic() - began >= 0.04
+    assert loop.time() == START_S + 4 / 64
 
 
 async def test_repeated_failures_do_not_wait_and_take_no_turn_from_others() -> None:

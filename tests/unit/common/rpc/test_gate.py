@@ -22,7 +22,7 @@ from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.who_may_call import ROWS, Listener, Only, Peer, Right, offered
 from rostra.errors import PermissionDenied
-from tests.process.harness.ports import Ports
+from tests.support.ports import Ports
 
 PROPOSE = "/rostra.v1.ConsensusService/Propose"
 CHANGE = "/rostra.v1.ConsensusService/ChangeMember"

@@ -12,9 +12,8 @@ from prometheus_client import REGISTRY
 
 from rostra.common.rpc.closed_connections import ClosedConnection, find_closed_connections
 from rostra.common.rpc.refused_peers import RefusedPeers
-
-from ....process.harness.ports import free_port
-from ....process.harness.waiting import eventually
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
 
 linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells")
 

@@ -16,6 +16,7 @@ from rostra.common.rpc import channels, doors
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
+from tests.support.waiting import until
 
 OFTENER = {"grpc.keepalive_time_ms": 10}
 TAKEN_OFTENER = {"grpc.http2.min_ping_interval_without_data_ms": 100}
@@ -118,16 +119,14 @@ async def test_a_stream_over_a_dead_connection_breaks_and_the_next_has_a_new_one
         try:
             async with channels.connect(f"127.0.0.1:{port}") as channel, asyncio.timeout(60):
                 stub: Any = gossip_pb2_grpc.GossipServiceStub(channel)
-                while not await heard(stub):  # noqa: ASYNC110 - a busy machine may break the first connection, too
-                    await asyncio.sleep(0.01)
+                await until(lambda: heard(stub))  # a busy machine may break the first connection, too
                 watch = stub.WatchUserEvents(gossip_pb2.WatchUserEventsRequest(), wait_for_ready=True)
                 assert (await watch.read()).lost == 1
                 wire.is_cut = True
                 with pytest.raises(aio.AioRpcError):
                     await watch.read()
                 wire.is_cut = False
-                while not await heard(stub):  # noqa: ASYNC110 - the old connection may take a moment to be gone
-                    await asyncio.sleep(0.01)
+                await until(lambda: heard(stub))  # the old connection may take a moment to be gone
                 assert wire.connections >= 2
         finally:
             server.close()

@@ -21,8 +21,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.tls.authority import make_authority, make_certificate
 from rostra.common.tls.credentials import channel_credentials
 from rostra.common.tls.material import Material, utc_now
-
-from ....process.harness.ports import free_port
+from tests.support.ports import free_port
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
 

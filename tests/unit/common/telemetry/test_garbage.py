@@ -12,6 +12,7 @@ import pytest
 
 from rostra.common.telemetry import garbage, metrics
 from rostra.common.telemetry.garbage import ALL_S, OLD_S, PATIENCE, YOUNG_S, Garbage
+from tests.support.waiting import until
 
 
 class Cycle:
@@ -83,9 +84,7 @@ async def test_a_running_process_does_so(monkeypatch: pytest.MonkeyPatch) -> Non
     monkeypatch.setattr(garbage, "OLD_S", 0.0)
     dead = dead_in_the_oldest_generation()
     watching = asyncio.create_task(metrics.watch_loop({}))
-    async with asyncio.timeout(20):
-        while dead() is not None:  # noqa: ASYNC110 (nothing tells of it)
-            await asyncio.sleep(0.01)
+    await until(lambda: dead() is None)
     watching.cancel()
     with contextlib.suppress(asyncio.CancelledError):
         await watching

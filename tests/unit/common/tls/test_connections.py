@@ -20,7 +20,8 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.tls.certificates import ProcessCertificates
 from rostra.common.tls.connector import CertificateNames, SecureConnector
 from rostra.common.tls.credentials import server_credentials
-from tests.process.harness.ports import free_port
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 from .pki import NOTHING, Pki, only
 
@@ -71,7 +72,6 @@ async def is_let_in(channel: aio.Channel) -> bool:
         except aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNAVAILABLE:
                 raise
-            await asyncio.sleep(0.1)
         else:
             return True
     return False
@@ -123,7 +123,7 @@ async def test_an_agent_with_certificates_never_falls_back_to_plaintext(pki: Pki
 async def test_a_client_needs_no_certificate_where_the_server_was_told_so(pki: Pki, serve: Serve) -> None:
     server = await serve(only("internal_rpc", pki.settings(verify_incoming=False)))
     async with aio.secure_channel(server.address, grpc.ssl_channel_credentials(pki.ca_file.read_bytes())) as channel:
-        assert await is_let_in(channel)
+        await until(lambda: is_let_in(channel))
 
 
 async def test_any_name_will_do_unless_told_otherwise(pki: Pki, serve: Serve, caplog: pytest.LogCaptureFixture) -> None:
@@ -173,7 +173,7 @@ async def test_a_reload_swaps_the_certificate_under_a_stream_that_goes_on(pki: P
             await health_pb2_grpc.HealthStub(before).Check(health_pb2.HealthCheckRequest(), timeout=10.0)
     await old.close()
     assert own.reload() == ["tls.internal_rpc"]
-    assert await is_let_in(channel), "the same channel, with the new certificate"
+    await until(lambda: is_let_in(channel), what="the same channel, with the new certificate")
     assert not watch.done()
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0.3):
@@ -200,10 +200,8 @@ async def test_an_older_connection_closes_after_its_last_call(pki: Pki, serve: S
     own.reload()
     assert len(channel._older) == 1
     watch.cancel()
-    async with asyncio.timeout(60):
-        while channel._older:  # noqa: ASYNC110 (the channel's state, not an event)
-            await asyncio.sleep(0.01)
-    assert await is_let_in(channel)
+    await until(lambda: not channel._older)
+    await until(lambda: is_let_in(channel))
     pki.make()
     own.reload()
     assert not channel._older, "without calls it closes at once"
@@ -218,9 +216,9 @@ async def test_a_unix_socket_needs_no_certificate(pki: Pki) -> None:
     door = Door("role door", [address], Handlers(), {}, server_credentials(certificates.internal_rpc, ask_clients=True))
     await door.start()
     async with SecureConnector(certificates, NAMES).connect(address) as channel:
-        assert await is_let_in(channel)
+        await until(lambda: is_let_in(channel))
     async with connect(address) as channel:
-        assert await is_let_in(channel)
+        await until(lambda: is_let_in(channel))
     await door.stop()
 
 

@@ -13,6 +13,7 @@ import pytest
 
 from rostra.common.tls.certificates import Certificates
 from rostra.common.tls.contexts import server_context
+from tests.support.virtual_time import skip
 
 from .pki import Pki
 
@@ -51,7 +52,7 @@ async def listen() -> AsyncIterator[Callable[[ssl.SSLContext], Any]]:
     for server in servers:
         server.close()
         await server.wait_closed()
-    await asyncio.sleep(0.01)  # transports close in a later turn
+    await skip(0.01)  # transports close in a later turn
 
 
 def client(pki: Pki, shows: Pki | None = None, version: ssl.TLSVersion | None = None) -> ssl.SSLContext:

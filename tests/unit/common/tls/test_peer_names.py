@@ -19,7 +19,7 @@ from rostra.common.tls.connector import CertificateNames
 from rostra.common.tls.credentials import server_credentials
 from rostra.common.tls.material import utc_now
 from rostra.common.tls.peer_names import PeerNames
-from tests.process.harness.ports import Ports
+from tests.support.ports import Ports
 
 AUTHORITY = make_authority(utc_now(), 100)
 

@@ -13,8 +13,9 @@ from rostra.common.views.hub import Hub
 from rostra.common.views.limits import HubLimits
 from rostra.common.views.reader import CatalogWriter
 from rostra.common.views.upstreams import FixedUpstreams, Upstream
+from tests.support.waiting import until
 
-from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster, until
+from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster
 
 
 class World:

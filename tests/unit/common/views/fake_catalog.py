@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -29,6 +29,7 @@ from rostra.common.views.upstreams import Upstream
 from rostra.errors import BadRequest, NoLeader, NotReady, RostraError, Unavailable
 from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceServicer, add_CatalogStreamServiceServicer_to_server
+from tests.support.waiting import until
 
 CONTACT_S = 0.05
 PART_ENTRIES = 2
@@ -118,6 +119,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
         self.dead = False
         self.cut_off = False
         self.silent = False
+        self.contacts = 0
         self.knows_at_once = False
         """Whether it answers barriers beside the stream, where nothing is left to be sent."""
         self.ring_floor = 0
@@ -372,6 +374,7 @@ class _Connection:
                 contact = pb.Contact(known_leader=self.catalog.sees_leader, applied_index=self.catalog.applied, leader="n1")
                 contact.leader_address = self.catalog.cluster.leader_at
                 self.queue.put_nowait(pb.WatchResponse(contact=contact))
+                self.catalog.contacts += 1
             await asyncio.sleep(CONTACT_S)
 
 
@@ -379,13 +382,6 @@ def _open_gate() -> asyncio.Event:
     gate = asyncio.Event()
     gate.set()
     return gate
-
-
-async def until(condition: Callable[[], bool], timeout_s: float = 60.0) -> None:
-    """Waits for what has no event of its own: the state of another task, or of gRPC."""
-    async with asyncio.timeout(timeout_s):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 NOT_READY = NotReady("starting")

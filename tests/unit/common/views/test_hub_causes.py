@@ -8,9 +8,10 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.views.causes import Causes
 from rostra.errors import NoLeader, NotConnected
 from rostra.v1 import catalog_stream_pb2 as pb
+from tests.support.waiting import until
 
 from .conftest import World
-from .fake_catalog import service_topic, until
+from .fake_catalog import service_topic
 
 WEB = service_topic("web")
 

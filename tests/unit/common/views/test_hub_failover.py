@@ -17,9 +17,11 @@ from rostra.common.views.limits import HubLimits
 from rostra.common.views.silence import LOOK_S
 from rostra.common.views.upstreams import Upstream
 from rostra.errors import NoServers
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
 from .conftest import World
-from .fake_catalog import IDENTITY, FakeCluster, service_topic, until
+from .fake_catalog import IDENTITY, FakeCluster, service_topic
 
 WEB = service_topic("web")
 LONG_BEFORE_S = 20.0
@@ -197,7 +199,8 @@ async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_w
     first.barrier_gate.clear()
     read = asyncio.create_task(hub.read([NODES], DEFAULT))
     await until(lambda: bool(first.barriers))
-    await asyncio.sleep(1.0)
+    before = first.contacts
+    await until(lambda: first.contacts > before + 20)  # twice as long as it may be silent
     first.barrier_gate.set()
     await read
     assert first.watched
@@ -311,7 +314,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
     async def look_at(hub: Hub) -> None:
         while True:
             knew.append(hub.contact.known_leader)
-            await asyncio.sleep(0.001)
+            await asyncio.sleep(0)
 
     async with hub_on(world, population=1) as hub:
         view = (await hub.read([WEB], DEFAULT)).views[0]
@@ -321,7 +324,7 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
             world.cluster.leader_at = leader.name
             while not leader.watched:
                 assert (await hub.read([WEB], DEFAULT)).views[0] is view
-                await asyncio.sleep(0.001)
+                await asyncio.sleep(0)
             index = world.cluster.register("n1", "web")
             assert (await hub.read([WEB], DEFAULT)).views[0].index == index
         looking.cancel()
@@ -337,7 +340,7 @@ async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_die
         home = world.serving()
         world.cluster.leader_at = world.other().name
         await until(lambda: hub.contact.leader_address != "")
-        await asyncio.sleep(2 * LOOK_S)
+        await skip(2 * LOOK_S)
         assert home.watched
     async with hub_on(world, population=1) as hub:
         leader = next(catalog for catalog in world.catalogs if catalog.name == world.cluster.leader_at)

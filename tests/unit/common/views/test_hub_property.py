@@ -56,7 +56,8 @@ class Run:
                     catalog.frozen = True
                 else:
                     catalog.thaw()
-        await asyncio.sleep(self.rng.choice((0, 0, 0, 0.001, 0.005)))
+        for _ in range(self.rng.choice((1, 1, 1, 20, 100))):
+            await asyncio.sleep(0)
 
     async def read_default(self) -> None:
         topics = self.rng.sample(TOPICS, 2)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 
@@ -15,9 +14,11 @@ from rostra.common.views.limits import HubLimits
 from rostra.common.views.reader import BarrierReader, Reader, Reading, Writer
 from rostra.common.views.view import View
 from rostra.errors import Busy, NoLeader, NoServers, NotReady
+from tests.support.virtual_time import pending_for, skip
+from tests.support.waiting import until
 
 from .conftest import World
-from .fake_catalog import service_topic, until
+from .fake_catalog import service_topic
 
 WEB = service_topic("web")
 DEFAULT, CONSISTENT, STALE = Consistency.DEFAULT, Consistency.CONSISTENT, Consistency.STALE
@@ -132,7 +133,7 @@ async def test_a_read_that_arrives_after_the_barrier_was_sent_waits_for_the_next
     catalog.frozen = True
     index = world.cluster.register("n1", "web")
     catalog.barrier_gate.set()
-    await asyncio.sleep(0.05)
+    await skip(0.05)
     assert not any(read.done() for read in (early, *late)), "the barrier itself is held by the catalog that lags"
     catalog.thaw()
     await early
@@ -212,10 +213,8 @@ async def test_without_a_leader_reads_wait_for_the_hold_time_and_are_then_refuse
     await world.add_catalog()
     hub = await world.add_hub(hold_s=1.0)
     world.cluster.leader = False
-    started = time.monotonic()
     with pytest.raises(NoLeader):
-        await hub.read([NODES], DEFAULT)
-    assert 0.9 < time.monotonic() - started < 30.0
+        await pending_for(0.9, hub.read([NODES], DEFAULT))
     for consistency in (DEFAULT, CONSISTENT):
         with pytest.raises(NoLeader):
             hub.barrier(consistency)

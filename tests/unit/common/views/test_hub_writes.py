@@ -13,9 +13,10 @@ from rostra.common.model.topics import NODES
 from rostra.common.views import hub as hub_module
 from rostra.common.views.limits import HubLimits
 from rostra.errors import BadRequest, Busy, NoLeader, NoServers, NotReady, RostraError, UnknownOutcome
+from tests.support.waiting import until
 
 from .conftest import World
-from .fake_catalog import NOT_READY, service_topic, until
+from .fake_catalog import NOT_READY, service_topic
 
 WEB = service_topic("web")
 
@@ -58,7 +59,6 @@ async def test_after_a_write_no_barrier_is_asked_for_where_the_catalog_says_by_i
     asked = -1
     async with asyncio.timeout(60):
         while world.transport == "socket" and len(catalog.barriers) != asked:  # until the Write stream knows the new Watch stream
-            await asyncio.sleep(0.01)
             asked = len(catalog.barriers)
             await hub.write(registration("n1"))
     catalog.tells_watches = False

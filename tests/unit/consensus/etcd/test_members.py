@@ -17,6 +17,7 @@ from rostra.consensus.etcd.failures import OutOfSpace
 from rostra.consensus.etcd.members import Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd.wire_pb2 import PutRequest, PutResponse, RangeRequest, WatchCreateRequest
+from tests.support.virtual_time import in_virtual_time
 
 FULL = (grpc.StatusCode.RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded")
 TOO_LARGE_HERE = (grpc.StatusCode.RESOURCE_EXHAUSTED, "Received message larger than max")
@@ -80,11 +81,13 @@ async def test_the_outcome_is_unknown_only_if_an_attempt_may_have_been_carried_o
         await members(a=fails(*failure), b=fails(*failure)).put(PutRequest(), within_s=0.1)
 
 
+@in_virtual_time
 async def test_a_read_has_no_unknown_outcome() -> None:
     with pytest.raises(NoLeader):
         await members(a=hangs, b=fails(*LOST)).range(RangeRequest(), within_s=module.MOVE_ON_S + 0.2)
 
 
+@in_virtual_time
 async def test_the_first_attempt_counts_if_its_answer_comes_late() -> None:
     async def is_slow() -> PutResponse:
         await asyncio.sleep(module.MOVE_ON_S + 0.1)

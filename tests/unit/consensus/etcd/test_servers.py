@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from functools import wraps
 from typing import Any
 
 import pytest
@@ -18,26 +16,11 @@ from rostra.consensus.etcd.methods import delete, put, transaction
 from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, RostraError, UnknownOutcome, Unsupported
 from rostra.etcd import wire_pb2
 from rostra.v1 import consensus_pb2
+from tests.support.virtual_time import in_virtual_time
+from tests.support.waiting import until
 
 from .link import Faults
 from .servers import KEYS, Cluster, OneServer, Streams
-from .virtual_time import run
-
-
-def in_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
-    @wraps(test)
-    def wrapped(**fixtures: Any) -> None:
-        run(test(**fixtures))
-
-    return wrapped
-
-
-async def until(condition: Callable[[], object], limit_s: float = 20.0) -> None:
-    async with asyncio.timeout(limit_s):
-        while True:
-            if condition():
-                return
-            await asyncio.sleep(0.01)
 
 
 async def propose(server: OneServer, *commands: str, **options: Any) -> list[Any]:

@@ -14,10 +14,10 @@ import pytest
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import ReadMode
 from rostra.errors import RostraError, UnknownOutcome
+from tests.support.virtual_time import run
 
 from .link import Faults
 from .servers import Cluster
-from .virtual_time import run
 
 SEEDS = range(int(os.environ.get("ROSTRA_ETCD_SEEDS", "4")))
 NAMES = ("a", "b", "c")

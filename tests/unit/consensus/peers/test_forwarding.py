@@ -31,11 +31,11 @@ from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Busy, NotLeader, Unavailable, UnknownOutcome
 from rostra.v1 import common_pb2, consensus_pb2, consensus_pb2_grpc
+from tests.support.waiting import until
 
 from ..helpers import Cluster
 from ..raft.test_driver import leading
 from ..service.test_attach import IDENTITY
-from ..service.test_catalog_snapshots import until
 
 
 class Recorded(ForwardStream):

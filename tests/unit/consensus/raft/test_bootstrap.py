@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import os
 import random
 from collections.abc import AsyncIterator
@@ -32,9 +33,8 @@ from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Conflict
 from rostra.v1 import common_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
 from rostra.version import COMMAND_LEVEL
-from tests.process.harness.ports import free_port
-
-from ..service.test_catalog_snapshots import until
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
 TIMING = scaled_timing(1)
 
@@ -159,17 +159,19 @@ def store_of(folder: Path) -> str:
 
 
 async def until_one_cluster(*servers: Shown) -> str:
-    async with asyncio.timeout(60):
-        while len(found := {server.role.consensus.core.cluster_id for server in servers}) != 1 or "" in found:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-    return found.pop()
+    running = [server.role.consensus for server in servers]
+    await until(lambda: len(found := {each.core.cluster_id for each in running}) == 1 and "" not in found)
+    return running[0].core.cluster_id
 
 
-async def test_nothing_is_written_until_every_named_server_has_promised_and_then_by_all(tmp_path: Path) -> None:
+async def test_nothing_is_written_until_every_named_server_has_promised_and_then_by_all(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level(logging.INFO)
     addresses = free_addresses(3)
     members = [shown(number, address, 3) for number, address in enumerate(addresses, 1)]
     async with serving(tmp_path, 1, members, addresses[0], 3) as first, serving(tmp_path, 2, members, addresses[1], 3) as second:
-        await asyncio.sleep(1.0)  # several looks; the third server is shown by gossip, and not there
+        await until(lambda: "bootstrap is waiting: " in caplog.text)  # the third server is shown by gossip, and not there
         assert {first.role.consensus.core.cluster_id, second.role.consensus.core.cluster_id} == {""}
         async with serving(tmp_path, 3, members, addresses[2], 3) as third:
             await until_one_cluster(first, second, third)
@@ -263,7 +265,5 @@ async def test_promises_that_contradict_each_other_start_nothing_and_are_named(t
         serving(tmp_path, 2, members, addresses[1], 3),
         serving(tmp_path, 3, members, addresses[2], 3),
     ):
-        async with asyncio.timeout(60):
-            while "has promised to start cluster other, another server one" not in caplog.text:  # noqa: ASYNC110
-                await asyncio.sleep(0.02)
+        await until(lambda: "has promised to start cluster other, another server one" in caplog.text)
         assert first.role.consensus.core.cluster_id == ""

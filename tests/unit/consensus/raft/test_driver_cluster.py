@@ -25,8 +25,7 @@ from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.snapshots import FileSnapshots, SnapshotStore
 from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, UnknownOutcome
 from rostra.v1.consensus_pb2 import GetConfigurationRequest
-
-from ..service.test_catalog_snapshots import until
+from tests.support.waiting import until
 
 TIMING = Timing(heartbeat_timeout_s=0.5, election_timeout_s=0.5, lease_timeout_s=0.5, heartbeat_interval_s=0.05)
 """As slow as can be waited for: a machine that keeps this process from running for longer makes another lead, which is right of it."""

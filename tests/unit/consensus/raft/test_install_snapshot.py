@@ -26,8 +26,8 @@ from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import BadRequest, Conflict, RostraError, Timeout, Unavailable
 from rostra.v1 import raft_pb2, raft_pb2_grpc
+from tests.support.waiting import until
 
-from ..service.test_catalog_snapshots import until
 from .test_driver import running
 
 LEADER = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)

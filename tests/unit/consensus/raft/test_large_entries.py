@@ -24,9 +24,9 @@ from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.snapshots import FileSnapshots
 from rostra.consensus.storage.storage import StorageFull
 from rostra.errors import Unavailable
+from tests.support.waiting import until
 
 from ..helpers import CLUSTER, Cluster, Server
-from ..service.test_catalog_snapshots import until
 from ..storage.test_store import entry, snapshot
 from .test_driver import Open, chunks, commands_until, leading, open_stores, running  # noqa: F401
 

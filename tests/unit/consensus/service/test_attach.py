@@ -23,6 +23,7 @@ from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2_grpc
+from tests.support.waiting import until
 
 from ..raft.test_driver import last_index, leading
 
@@ -65,8 +66,7 @@ async def test_reports_between_the_pieces_of_a_snapshot_make_room_for_more_entri
         end = last_index([outcome for _ in range(count) for outcome in await consensus.propose([COMMAND])])
         await apply_up_to(stream, end)
         await stream.send_snapshot_data(5, b"last", last=True)
-        while core.snapshot is None:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
+        await until(lambda: core.snapshot is not None)
         assert core.snapshot.index == start
         assert consensus.applied_index == end
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 
 from rostra.catalog.role import CatalogRole
@@ -20,6 +20,8 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.v1 import catalog_pb2_grpc, consensus_pb2_grpc
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 THRESHOLD, TRAILING = 20, 5
@@ -51,12 +53,6 @@ class Node1:
             await self.client.register(Registration(Node(f"node-{number:03}", "127.0.0.1")))
 
 
-async def until(condition: Callable[[], bool]) -> None:
-    async with asyncio.timeout(60):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
 @contextlib.asynccontextmanager
 async def running(folder: Path) -> AsyncIterator[Node1]:
     node = Node1(folder)
@@ -74,7 +70,7 @@ async def running(folder: Path) -> AsyncIterator[Node1]:
 async def test_the_catalog_hands_over_a_snapshot_at_the_threshold_and_returns_from_it(tmp_path: Path) -> None:
     async with running(tmp_path) as node:
         await node.register(range(THRESHOLD // 2))
-        await asyncio.sleep(0.1)  # two looks
+        await skip(0.1)  # two looks
         assert node.snapshot_index == 0, "not before the threshold"
         await node.register(range(THRESHOLD // 2, 40))
         await until(lambda: node.snapshot_index >= THRESHOLD)

@@ -17,11 +17,11 @@ from rostra.consensus.service.metrics import RAFT, Elections, Replication, count
 from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.gateway.api.agent.metrics import CounterRecord, metrics_record
+from tests.support.waiting import until
 
 from ..helpers import Cluster
 from ..raft.test_driver import leading
 from ..raft.test_driver_cluster import TIMING, cluster, leader_of
-from .test_catalog_snapshots import until
 
 HELD_UP_S = 0.1
 

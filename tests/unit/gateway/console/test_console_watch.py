@@ -19,9 +19,10 @@ from rostra.gateway.console.watch import MAX_STREAMS, Watches
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
-from tests.unit.local.fake_clock import run
+from tests.support.virtual_time import START_S, run
+from tests.support.waiting import until
 
-from ..conftest import World, until
+from ..conftest import World
 
 
 class Servers:
@@ -60,7 +61,7 @@ def decoded(event):
 
 
 def clock():
-    return asyncio.get_running_loop().time()
+    return asyncio.get_running_loop().time() - START_S
 
 
 def streams():

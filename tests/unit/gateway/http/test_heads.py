@@ -6,7 +6,9 @@ import asyncio
 
 import pytest
 
-from ..conftest import World, until
+from tests.support.waiting import until
+
+from ..conftest import World
 from ..small_hub import SmallHub
 
 GET = b"GET /v1/status/leader HTTP/1.1\r\nHost: test\r\n"

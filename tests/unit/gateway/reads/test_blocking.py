@@ -11,8 +11,10 @@ import pytest
 
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.gateway.server.protocol import HttpProtocol
+from tests.support.virtual_time import pending_for
+from tests.support.waiting import until
 
-from ..conftest import Connection, World, until
+from ..conftest import Connection, World
 
 
 async def block(world: World, target: str) -> Connection:
@@ -108,10 +110,7 @@ async def test_ten_thousand_writes_of_others_wake_nobody(world: World) -> None:
 
 async def test_one_that_times_out_answers_after_wait_and_at_most_a_sixteenth_more(world: World) -> None:
     index = world.hub.register("n1")
-    loop = asyncio.get_running_loop()
-    before = loop.time()
-    answer = await world.get(f"/v1/catalog/nodes?index={index}&wait=160ms")
-    assert 0.155 <= loop.time() - before < 30.0
+    answer = await pending_for(0.155, world.get(f"/v1/catalog/nodes?index={index}&wait=160ms"))
     assert (answer.status, answer.index) == (200, index)
 
 

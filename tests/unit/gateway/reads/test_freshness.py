@@ -8,8 +8,9 @@ import pytest
 
 from rostra.errors import Busy, NoLeader
 from rostra.gateway.settings import GatewaySettings, Limits
+from tests.support.waiting import until
 
-from ..conftest import World, until
+from ..conftest import World
 
 
 async def test_headers_tell_index_leader_contact_and_the_consistency_that_was_asked(world: World) -> None:

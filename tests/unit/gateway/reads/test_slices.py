@@ -12,8 +12,9 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.rpc import time_slices
 from rostra.gateway.reads import slices
 from rostra.gateway.settings import Limits
+from tests.support.waiting import until
 
-from ..conftest import World, until
+from ..conftest import World
 from ..server.test_ways import by_application
 
 NODES = slices.LARGE * 2

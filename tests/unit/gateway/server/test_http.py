@@ -13,8 +13,10 @@ import pytest
 from rostra.common.listening import Ownership
 from rostra.errors import Unavailable
 from rostra.gateway.settings import GatewaySettings, Limits
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
 
-from ..conftest import Connection, World, until
+from ..conftest import Connection, World
 
 
 async def started(**settings: object) -> World:
@@ -200,7 +202,7 @@ async def test_a_connection_that_stays_in_one_state_too_long_is_ended(limits: Li
     connection.writer.write(begun)
     await until(lambda: world.role.door.connections == 1)
     for _ in range(10):
-        await asyncio.sleep(0.001)
+        await skip(0.001)
         world.role.door.sweep()
     if status:
         assert (await connection.receive()).status == status
@@ -217,11 +219,10 @@ async def test_a_client_that_does_not_read_gets_no_further_requests_begun_and_is
     connection.writer.transport.pause_reading()
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     connection.writer.write(b"GET /v1/catalog/nodes?stale HTTP/1.1\r\nHost: test\r\n\r\n" * 200)
-    for _ in range(50):
-        await asyncio.sleep(0.001)
+    await skip(0.05)
     assert world.answered_from("memo") + world.answered_from("view") < 100
     for _ in range(5):
-        await asyncio.sleep(0.001)
+        await skip(0.001)
         world.role.door.sweep()
     await until(lambda: not world.role.door.connections)
     await world.stop()
@@ -371,7 +372,7 @@ async def test_a_client_that_vanishes_in_the_middle_leaves_nothing_behind(world:
     for begun in (b"GET /v1/ca", b"PUT /v1/catalog/register HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{"):
         connection = await world.connect()
         connection.writer.write(begun)
-        await asyncio.sleep(0.001)
+        await skip(0.001)
         connection.writer.transport.abort()
     await until(lambda: not world.role.door.connections)
 

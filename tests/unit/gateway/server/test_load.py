@@ -17,8 +17,9 @@ from rostra.gateway.api.kv import transactions
 from rostra.gateway.http import bodies
 from rostra.gateway.reads import slices
 from rostra.gateway.settings import Limits
+from tests.support.waiting import until
 
-from ..conftest import World, until
+from ..conftest import World
 
 OVER = MAX_ITEMS + 1
 TREE = json.dumps([{"KV": {"Verb": "get", "Key": "t/0"}}, {"KV": {"Verb": "get-tree", "Key": "t/"}}])

@@ -18,8 +18,9 @@ import pytest
 
 from rostra.gateway.http.heads import CONTINUE
 from rostra.gateway.settings import GatewaySettings, Limits
+from tests.support.waiting import until
 
-from ..conftest import World, until
+from ..conftest import World
 from .test_ways import DATE, DIALECTS, expected, fill, random_target
 
 CLIENTS = 14

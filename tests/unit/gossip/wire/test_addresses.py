@@ -24,8 +24,9 @@ from rostra.gossip.wire.messages import Ack, Alive, IndirectPing, PacketMessage,
 from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.serf_messages import Query, QueryFlag, encode_serf
 from rostra.gossip.wire.versions import OURS
+from tests.support.ports import free_port
+from tests.support.waiting import until
 
-from ....process.harness.ports import free_port
 from ..hostile import SOURCE, Target
 
 PROBING = structs.replace(LAN, probe_interval_s=0.05, probe_timeout_s=0.02, gossip_interval_s=0.01)
@@ -133,8 +134,7 @@ def test_an_address_to_which_the_socket_cannot_send_is_an_error_that_is_counted(
         for message in all_that_name(Address(ip, free_port())):
             errors = pool.stats().get("send_errors", 0)
             stranger.say(message)
-            while pool.stats().get("send_errors", 0) == errors:  # noqa: ASYNC110 (a counter, not an event)
-                await asyncio.sleep(0.001)
+            await until(lambda before=errors: pool.stats().get("send_errors", 0) != before)
 
     run(lambda: with_pool(test))
 

@@ -23,7 +23,7 @@ from rostra.local.checks.h2ping import ACK, GOAWAY, PING, PREFACE, SETTINGS, H2P
 from rostra.local.checks.outcome import Outcome
 from rostra.local.checks.tcp import TcpCheck
 from rostra.local.checks.udp import PROBE, UdpCheck
-from tests.process.harness.ports import free_port
+from tests.support.ports import free_port
 
 from .servers import closed_port, serving
 

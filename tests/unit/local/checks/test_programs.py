@@ -26,8 +26,8 @@ from rostra.local.checks.docker import DockerCheck
 from rostra.local.checks.os_service import OsServiceCheck
 from rostra.local.checks.outcome import Outcome, Tail
 from rostra.local.checks.script import ScriptCheck
-from tests.process.harness.system import has_ended
-from tests.process.harness.waiting import eventually
+from tests.support.system import has_ended
+from tests.support.waiting import eventually, until
 
 from .servers import serving
 
@@ -103,11 +103,7 @@ async def test_an_agent_that_is_the_first_process_of_a_container_keeps_no_zombie
     try:
         await sh(f"sleep 1000 >&- 2>&- & echo $! > {tmp_path}/child")
         child = int((tmp_path / "child").read_text())
-        for _ in range(100):
-            await asyncio.sleep(0.1)  # the agent takes them away beside its other work
-            if not psutil.pid_exists(child):
-                break
-        assert not psutil.pid_exists(child)
+        await until(lambda: not psutil.pid_exists(child))  # the agent takes them away beside its other work
     finally:
         prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 

@@ -16,8 +16,9 @@ from rostra.gateway.api.agent.local import LocalEndpoints
 from rostra.gateway.http.request import Request
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
+from tests.support.waiting import until
 
-from ...conftest import World, until
+from ...conftest import World
 
 
 async def test_self_describes_the_agent_in_consuls_shape(world: World) -> None:
@@ -302,7 +303,7 @@ async def test_a_client_that_leaves_a_stream_ends_it(world: World) -> None:
         try:
             while True:
                 yield "line"
-                await asyncio.sleep(0.001)
+                await asyncio.sleep(0)
         finally:
             ended.set()
 

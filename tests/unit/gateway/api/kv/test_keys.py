@@ -13,8 +13,9 @@ from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.topics import TopicKind
 from rostra.gateway.http.answer import Date
 from rostra.gateway.settings import GatewaySettings, Limits
+from tests.support.waiting import until
 
-from ...conftest import Connection, Response, World, until
+from ...conftest import Connection, Response, World
 
 NAMES = [
     b"a",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from typing import Any
 
@@ -11,6 +10,7 @@ import pytest
 from rostra.common.model.coordinates import Coordinate
 from rostra.gateway.api.operator import coordinates
 from rostra.gateway.api.operator.node_coordinates import Changes
+from tests.support.virtual_time import skip
 
 from ...conftest import World
 from ...reads.test_blocking import block
@@ -72,7 +72,7 @@ async def test_a_watcher_waits_until_something_moves(world: World, path: str, mo
     waiting = [await block(world, f"{path}?index={first.index}") for _ in range(5)]
     if path.endswith("n1"):
         world.gossip.coordinates = {"n1": at(0.0), "n2": at(0.7)}
-        await asyncio.sleep(0.05)
+        await skip(0.05)
         assert world.blocked == 5
     world.gossip.coordinates = {"n1": at(0.9), "n2": at(0.0)}
     for each in waiting:

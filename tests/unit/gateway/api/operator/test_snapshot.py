@@ -11,8 +11,9 @@ from rostra.common.backup.archive import BadSnapshot
 from rostra.common.model.consistency import Consistency
 from rostra.errors import Unavailable
 from rostra.gateway.settings import GatewaySettings, Limits
+from tests.support.waiting import until
 
-from ...conftest import World, until
+from ...conftest import World
 
 LARGE = random.Random(1).randbytes(5 << 20)
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
+import inspect
+import itertools
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -13,13 +16,17 @@ import httpx
 from rostra.errors import RostraError
 
 from .pressure import stretched
+from .virtual_time import VirtualLoop
 
 Result = TypeVar("Result")
 
 PAUSE_S = 0.02
 PAUSE_MAX_S = 0.25
 PAUSE_SHARE = 0.05
-"""Of the time waited so far: who waits for long looks less often, and so leaves the processor to those that are waited for."""
+"""Of the time waited so far. A long wait looks less often, and so leaves the processor to the awaited work."""
+QUICK_LOOKS = 100
+"""``until`` first looks in each turn of the loop: most conditions need no timer."""
+LOOP_PAUSE_S = 0.002
 NOT_YET = (AssertionError, OSError, LookupError, ValueError, httpx.HTTPError, grpc.RpcError, dns.exception.DNSException, RostraError)
 """What a condition may raise while it does not hold yet."""
 
@@ -38,6 +45,26 @@ def eventually(condition: Callable[[], Result | None], within_s: float, what: st
         if not watch.is_within(within_s):
             raise AssertionError(f"not within {within_s} s: {what or condition}; at last: {last}")
         time.sleep(min(max(PAUSE_S, PAUSE_SHARE * watch.elapsed_s), PAUSE_MAX_S))
+
+
+async def until(condition: Callable[[], object], within_s: float = 20.0, what: str = "") -> None:
+    """``eventually`` for an event loop. The condition may be a coroutine function. Its exceptions are not caught.
+
+    The limit is exact in virtual time, and stretched otherwise.
+    """
+    loop = asyncio.get_running_loop()
+    end = loop.time() + (within_s if isinstance(loop, VirtualLoop) else stretched(within_s))
+    for look in itertools.count():
+        asked_at, result = loop.time(), condition()
+        pause_s = 0.0 if look < QUICK_LOOKS else LOOP_PAUSE_S
+        if inspect.isawaitable(result):
+            result = await result
+            pause_s = min(max(LOOP_PAUSE_S, 2 * (loop.time() - asked_at)), PAUSE_MAX_S)  # it may start a program each time
+        if result:
+            return
+        if asked_at > end:
+            raise AssertionError(f"not within {within_s} s: {what or condition}")
+        await asyncio.sleep(pause_s)
 
 
 class Stopwatch:

@@ -1,0 +1,13 @@
+"""What tests of every kind share, and the benchmarks with them.
+
+``waiting``        ``eventually`` and ``until``: wait for a condition, never for a time
+``pressure``       makes time limits longer on a busy machine
+``virtual_time``   clocks for event loops that take no real time
+``work``           counts work, where a test would otherwise measure time
+``ports``          free ports
+``system``         what Linux knows about a process
+``consul``         starts a real Consul
+``install-peers``  a script that installs Consul, Serf and etcd
+
+``tests/process/harness`` starts rostra's own processes.
+"""

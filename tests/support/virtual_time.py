@@ -1,0 +1,97 @@
+"""Clocks for event loops that take no real time.
+
+``run`` and ``in_virtual_time`` use a loop whose clock jumps to the next timer when there is nothing else to do. So a test of hours takes
+milliseconds, and always runs the same way. It must not wait for sockets or threads. A test that has those moves the clock of its ordinary
+loop by hand, with ``skip``, ``pending_for`` and ``stopped_clock``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import selectors
+import time
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from functools import wraps
+from typing import Any, Final, TypeVar
+
+Result = TypeVar("Result")
+
+START_S: Final = 1000.0
+"""The first time of a virtual loop. Not 0, which code may use for "never"."""
+STEPS: Final = 50
+TURNS: Final = 10
+"""``skip`` moves the clock in ``STEPS`` steps, and the loop makes ``TURNS`` turns before and after each."""
+
+
+class _Selector(selectors.SelectSelector):
+    now = START_S
+
+    def select(self, timeout: float | None = None) -> list[Any]:
+        ready = super().select(0)
+        if not ready:
+            assert timeout is not None, "the test waits for something that never comes"
+            self.now += max(timeout, 0.0)
+        return ready
+
+
+class VirtualLoop(asyncio.SelectorEventLoop):
+    """Use ``run``."""
+
+    def __init__(self) -> None:
+        self._virtual = _Selector()
+        super().__init__(self._virtual)
+
+    def time(self) -> float:
+        return self._virtual.now
+
+
+def run(main: Coroutine[Any, Any, Result]) -> Result:
+    """As ``asyncio.run``."""
+    with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+        return runner.run(main)
+
+
+def in_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., None]:
+    """Decorates a test. It cannot have asynchronous fixtures."""
+
+    @wraps(test)
+    def wrapped(**fixtures: Any) -> None:
+        run(test(**fixtures))
+
+    return wrapped
+
+
+@contextmanager
+def stopped_clock() -> Iterator[Callable[[float], None]]:
+    """Stops the clock of the running loop, and yields a function that moves it. Work that ends in the block has waited for no timer."""
+    loop = asyncio.get_running_loop()
+    now = loop.time()
+
+    def move(seconds: float) -> None:
+        nonlocal now
+        now += seconds
+
+    setattr(loop, "time", lambda: now)
+    try:
+        yield move
+    finally:
+        ahead_s = now - time.monotonic()
+        setattr(loop, "time", lambda: time.monotonic() + ahead_s)
+
+
+async def skip(seconds: float) -> None:
+    """Lets exactly this time pass for the timers of the running loop. Threads and other processes get no time."""
+    with stopped_clock() as move:
+        for step_s in (0.0, *[seconds / STEPS] * STEPS):
+            move(step_s)
+            for _ in range(TURNS):
+                await asyncio.sleep(0)
+
+
+async def pending_for(seconds: float, work: Awaitable[Result]) -> Result:
+    """Returns the result of ``work``. Fails if it is there before ``seconds`` were skipped."""
+    task = asyncio.ensure_future(work)
+    await skip(seconds)
+    assert not task.done(), f"ended before {seconds} s had passed: {task}"
+    return await task

@@ -1,0 +1,81 @@
+"""Rules about the tests themselves, which keep them independent of the machine's load (CONTRIBUTING.md, "Checks")."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.conftest import LONG, SHORT, TESTS, is_long
+
+VIRTUAL = re.compile(r"virtual_time import .*\b(run|in_virtual_time)\b|import virtual_time|virtual_agent import")
+"""A file with such an import runs on a virtual clock. There, a sleep takes no time, and each duration is exact."""
+MAY_SLEEP = {
+    "unit/consensus/etcd/link.py",  # only used in virtual time
+    "unit/consensus/etcd/servers.py",  # likewise
+    "unit/common/views/fake_catalog.py",  # the heartbeat of a server
+    "unit/common/rpc/test_targets.py",  # the delay of a network, for gRPC's own timers
+}
+MAY_MEASURE = {
+    "unit/gateway/console/test_console_cluster.py",  # compares a date with the wall clock
+}
+CLOCK = re.compile(r"\b(monotonic|perf_counter|process_time|thread_time|time)(_ns)?\(\)|\.elapsed_s\b|\.is_within\(")
+
+
+def in_real_time(pattern: str, hint: re.Pattern[str]) -> Iterator[tuple[str, str]]:
+    """Names and texts of the files that have the hint. To parse all files would take seconds."""
+    for path in sorted(TESTS.glob(pattern)):
+        text = path.read_text()
+        if hint.search(text) and not VIRTUAL.search(text):
+            yield path.relative_to(TESTS).as_posix(), text
+
+
+def sleeps(text: str) -> list[int]:
+    """Lines with a sleep. ``asyncio.sleep(0)`` is one turn of the loop."""
+    calls = [node for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Call)]
+    return [call.lineno for call in calls if re.fullmatch(r"((asyncio|time)\.)?sleep\((?!0\)).*", ast.unparse(call))]
+
+
+def assertions_on_time(text: str) -> list[int]:
+    """Lines that assert something about a clock, or about a variable that was computed as a difference of clocks."""
+    nodes = list(ast.walk(ast.parse(text)))
+    differences = [node for node in nodes if isinstance(node, ast.Assign) and re.search(r"\(\) - |elapsed_s", ast.unparse(node.value))]
+    measured = {ast.unparse(node.targets[0]) for node in differences if CLOCK.search(ast.unparse(node.value))}
+    return [
+        node.lineno
+        for node in nodes
+        if isinstance(node, ast.Assert)
+        and (CLOCK.search(ast.unparse(node.test)) or measured & {each.id for each in ast.walk(node.test) if isinstance(each, ast.Name)})
+    ]
+
+
+def test_no_unit_test_sleeps() -> None:
+    """Use ``until`` of ``tests.support.waiting``, or a clock of ``tests.support.virtual_time``."""
+    files = in_real_time("unit/**/*.py", re.compile(r"sleep\((?!0\))"))
+    assert [f"{name}:{line}" for name, text in files if name not in MAY_SLEEP for line in sleeps(text)] == []
+
+
+def test_no_test_asserts_how_long_something_took() -> None:
+    """Count the work (``tests.support.work``), use virtual time, or give a generous timeout."""
+    files = in_real_time("**/test_*.py", CLOCK)
+    assert [f"{name}:{line}" for name, text in files if name not in MAY_MEASURE for line in assertions_on_time(text)] == []
+
+
+def test_the_rules_find_what_they_forbid() -> None:
+    assert sleeps("time.sleep(1)\nawait asyncio.sleep(0)\nawait asyncio.sleep(0.01)") == [1, 3]
+    text = "assert time.monotonic() - began < 1\ntook = loop.time() - began\nassert took < 1\nassert watch.is_within(1)\nassert done"
+    assert assertions_on_time(text) == [1, 3, 4]
+
+
+def test_every_listed_path_exists() -> None:
+    assert [name for name in (*LONG, *SHORT, *MAY_SLEEP, *MAY_MEASURE) if not (TESTS / name).exists()] == []
+
+
+@pytest.mark.parametrize(
+    ("path", "expected"), [("interop/dns", True), ("process/faults/test_faults.py", True), ("process", False), ("unit/dns", False)]
+)
+def test_a_folder_is_long_if_all_its_tests_are(path: str, expected: bool) -> None:
+    assert is_long(TESTS / Path(path)) is expected
