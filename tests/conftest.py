@@ -13,6 +13,7 @@ import gc
 import os
 import shutil
 import signal
+import sys
 from collections.abc import Callable, Generator
 from pathlib import Path
 
@@ -29,6 +30,10 @@ settings.load_profile("as ever")
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# The README's command installs without compiling. Without the cache, each process of the tests would compile its modules again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
+
 TESTS = Path(__file__).parent
 REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER"}
 """By marker, the variable that makes a skipped test fail."""
@@ -39,7 +44,10 @@ LONG = (
 )  # fmt: skip
 """Folders and files whose tests get the marker ``long``. So does each test marked ``interop``."""
 SHORT = (
-    "process/test_start.py",
+    "process/test_start.py", "process/test_http.py", "process/test_grpc.py", "process/test_cli.py", "process/test_explain.py",
+    "process/test_restart.py", "process/test_snapshot.py", "process/access/test_one_secret.py", "process/client/test_agents.py",
+    "process/cluster/test_keys.py", "process/dns/test_names.py", "process/gateway/test_console_data.py", "process/gossip/test_wan.py",
+    "process/local/test_at_once.py", "process/tls/test_role_doors.py",
 )  # fmt: skip
 """The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
 

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ...interop.access.agents import GOSSIP_KEY
 from ..access.entrances import methods
 from ..access.entrances.calls import SERVER_PORT, Caller, Connection, Listener, Outcome
@@ -19,7 +21,6 @@ from ..access.guarded import REFUSED, ROOT
 from ..harness.http import index_of
 from ..harness.names import Resolver
 from ..harness.program import Program, prepared_rostra
-from ..harness.waiting import eventually
 from ..tls.pki import Pki
 from .moving import Server
 from .previous import NoHistory, last_version, program_of

@@ -17,7 +17,7 @@ from typing import Any, Final
 import grpc
 from google.protobuf.message import Message
 
-from ...harness.pressure import stretched
+from tests.support.pressure import stretched
 
 HTTP, GRPC_PORT, SERVER_PORT, ROLE_DOOR = "HTTP", "gRPC port", "server port", "role door"
 LIMIT_S: Final = 10.0

@@ -12,7 +12,8 @@ from typing import Final
 
 import grpc
 
-from ...harness.waiting import eventually
+from tests.support.waiting import eventually
+
 from ..guarded import REFUSED, status
 from . import methods, records, routes
 from .calls import ENDLESS, GRPC_PORT, HTTP, REFUSAL, SERVER_PORT, Caller, Connection, Listener, Sample

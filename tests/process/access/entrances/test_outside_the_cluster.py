@@ -9,8 +9,9 @@ from functools import partial
 
 import pytest
 
+from tests.support.waiting import eventually
+
 from ....interop.access.agents import GOSSIP_KEY
-from ...harness.waiting import eventually
 from ...tls.pki import Pki
 from ..guarded import REFUSED, ROOT, SETTINGS, UNKNOWN, ask, status
 from . import methods, records, routes

@@ -48,6 +48,7 @@ async def test_a_write_without_consensus_is_definitely_not_done(near: World) -> 
 
 
 async def test_without_a_leader_default_reads_wait_the_hold_time_and_later_ones_fail_at_once(world: World) -> None:
+    world.role.leadership._clock = lambda: asyncio.get_running_loop().time()
     await world.client.register(registration("a"))
     world.consensus.lead(0)
     await world.until(lambda: not world.role.leadership.contact(0).known_leader)
