@@ -40,6 +40,8 @@ REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER"}
 
 LONG = (
     "browser", "fuzz", "interop", "process",
+    "simulation/consensus/raft_simulation/test_mutants.py", "simulation/consensus/raft_simulation/test_simulation.py",
+    "simulation/gossip/test_convergence.py", "simulation/gossip/test_scale.py",
     "unit/catalog/test_interop.py", "unit/common/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
 )  # fmt: skip
 """Folders and files whose tests get the marker ``long``. So does each test marked ``interop``."""
