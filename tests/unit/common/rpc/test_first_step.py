@@ -67,7 +67,7 @@ async def test_errors_and_cancellations_arrive_where_the_work_waits() -> None:
             seen.append(error)
         moved_on.set()
         try:
-            await asyncio.sleep(3600)
+            await asyncio.Event().wait()
         except asyncio.CancelledError as error:
             seen.append(error)
             raise
@@ -87,7 +87,7 @@ async def test_a_cancellation_before_the_task_has_run_arrives_too() -> None:
 
     async def work() -> None:
         try:
-            await asyncio.sleep(3600)
+            await asyncio.Event().wait()
         except asyncio.CancelledError:
             seen.append("cancelled")
         await asyncio.sleep(0)
@@ -111,7 +111,7 @@ async def test_a_timeout_that_begins_in_the_first_step_ends_the_wait() -> None:
     async def work() -> None:
         try:
             async with asyncio.timeout(0.01):
-                await asyncio.sleep(3600)
+                await asyncio.Event().wait()
         except TimeoutError:
             seen.append("time is up")
 
