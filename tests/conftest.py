@@ -18,7 +18,7 @@ from collections.abc import Callable, Generator
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, is_hypothesis_test, settings
 
 # How long an example takes says more about the machine than about the code. The same examples each time, so that a change is judged by
 # what it changes; others are drawn with --hypothesis-profile=anew.
@@ -41,10 +41,11 @@ REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER"}
 LONG = (
     "browser", "fuzz", "interop", "process",
     "simulation/consensus/raft_simulation/test_mutants.py", "simulation/consensus/raft_simulation/test_simulation.py",
-    "simulation/gossip/test_convergence.py", "simulation/gossip/test_scale.py",
+    "simulation/gossip/test_convergence.py", "simulation/gossip/test_scale.py", "simulation/views",
+    "unit/cli/test_lock_phases.py", "unit/client/test_phases.py", "unit/consensus/etcd/test_simulation.py",
     "unit/catalog/test_interop.py", "unit/common/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
 )  # fmt: skip
-"""Folders and files whose tests get the marker ``long``. So does each test marked ``interop``."""
+"""Folders and files whose tests get the marker ``long``. So does each test marked ``interop``, and each property test (hypothesis)."""
 SHORT = (
     "process/test_start.py", "process/test_http.py", "process/test_grpc.py", "process/test_cli.py", "process/test_explain.py",
     "process/test_restart.py", "process/test_snapshot.py", "process/access/test_one_secret.py", "process/client/test_agents.py",
@@ -140,7 +141,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Marks the long tests, before ``-m`` chooses."""
     long_files = set(filter(is_long, {item.path for item in items}))
     for item in items:
-        if item.path in long_files or item.get_closest_marker("interop"):
+        if item.path in long_files or item.get_closest_marker("interop") or is_hypothesis_test(getattr(item, "obj", None)):
             item.add_marker("long")
     if wants_short_set(config):
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])

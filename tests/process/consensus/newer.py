@@ -41,14 +41,14 @@ def build(folder: Path) -> Program:
     subprocess.run([sys.executable, "-c", GENERATE, str(proto.parents[1])], check=True)
 
     _add(services / "version.py", f"COMMAND_LEVEL: Final = {COMMAND_LEVEL}\n", f"COMMAND_LEVEL = {LEVEL}  # type: ignore[misc]\n")
-    _replace(services / "model/catalog.py", "\n\n\nclass ServiceAddress(", '\n    colour: str = ""\n\n\nclass ServiceAddress(')
+    _replace(services / "common/model/catalog.py", "\n\n\nclass ServiceAddress(", '\n    colour: str = ""\n\n\nclass ServiceAddress(')
     _add(
-        services / "model/proto.py",
+        services / "common/model/proto.py",
         "def _fill_node(message: catalog_pb2.Node, node: Node) -> None:\n",
         "    message.colour = node.colour\n",
     )
-    _add(services / "model/proto.py", "return Node(\n", "        colour=message.colour,\n")
-    commands = services / "model/commands.py"
+    _add(services / "common/model/proto.py", "return Node(\n", "        colour=message.colour,\n")
+    commands = services / "common/model/commands.py"
     _add(commands, "FIELD_LEVELS: Final[Mapping[str, int]] = {", f'"rostra.v1.Node.colour": {LEVEL}, ')
     note = f'CommandType("note", str, {LEVEL}, str, lambda name: Registration(Node(name, "127.0.0.1")), str),\n'
     _add(commands, "COMMANDS: Final[Sequence[CommandType[Any]]] = (\n", f"    {note}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pty
 import select
+import shutil
 import signal
 import subprocess
 import sys
@@ -26,6 +27,8 @@ FAMILY = "sleep 100 & echo $!; (setsid sh -c 'echo $$; exec sleep 100' &); echo 
 LOCK = ("lock", "-child-exit-code", "l")
 WATCH = ("watch", "-type=services")
 PATIENCE_S = 30
+
+pytestmark = pytest.mark.skipif(shutil.which("setsid") is None, reason="setsid is not on PATH")
 
 
 class Command:

@@ -9,6 +9,7 @@ import pytest
 
 from rostra.client import BadAnswer, Client, ClientError, Forbidden, NotReachable, OutcomeUnknown, Refused
 from rostra.errors import NoServers, NotReady, NotServed
+from tests.support.virtual_time import stopped_clock
 from tests.support.waiting import until
 
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent
@@ -89,12 +90,18 @@ async def test_a_conditional_write_whose_outcome_the_agent_does_not_know_has_an_
 
 
 async def test_the_time_of_a_call_is_limited(agent: SmallAgent, client: Client) -> None:
-    agent.reply = forever
-    with pytest.raises(NotReachable, match="no answer in time") as read:
-        await client.keys.get("a", timeout=0.05)
-    assert not isinstance(read.value, OutcomeUnknown)
-    with pytest.raises(OutcomeUnknown, match="no answer in time"):
-        await client.keys.put("a", b"", timeout=0.05)
+    with stopped_clock() as move:  # the time runs out once the request has arrived
+
+        async def too_late(request: Request) -> bytes:
+            move(1.0)
+            return await forever(request)
+
+        agent.reply = too_late
+        with pytest.raises(NotReachable, match="no answer in time") as read:
+            await client.keys.get("a", timeout=0.05)
+        assert not isinstance(read.value, OutcomeUnknown)
+        with pytest.raises(OutcomeUnknown, match="no answer in time"):
+            await client.keys.put("a", b"", timeout=0.05)
 
 
 async def test_without_an_agent_the_error_names_address_and_reason(agent: SmallAgent) -> None:

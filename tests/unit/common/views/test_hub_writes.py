@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import nullcontext
 
 import pytest
 
@@ -13,6 +14,7 @@ from rostra.common.model.topics import NODES
 from rostra.common.views import hub as hub_module
 from rostra.common.views.limits import HubLimits
 from rostra.errors import BadRequest, Busy, NoLeader, NoServers, NotReady, RostraError, UnknownOutcome
+from tests.support.virtual_time import stopped_clock
 from tests.support.waiting import until
 
 from .conftest import World
@@ -49,8 +51,9 @@ async def test_after_a_write_no_barrier_is_asked_for_where_the_catalog_says_by_i
     hub = await world.add_hub()
     await hub.write(registration("n1"))  # opens the stream
     asked = len(catalog.barriers)
-    for _ in range(3):
-        await hub.write(registration("n1"))
+    with stopped_clock() if world.transport == "socket" else nullcontext():  # a timer asks if the catalog is slow to say it
+        for _ in range(3):
+            await hub.write(registration("n1"))
     assert len(catalog.barriers) - asked == (0 if world.transport == "socket" else 3)
     catalog.break_watches()
     await until(lambda: not catalog.watched)

@@ -200,9 +200,10 @@ async def test_one_primary_at_a_time(open_stores: Open) -> None:
 
 async def test_a_duty_of_another_term_is_refused(open_stores: Open) -> None:
     async with leading(open_stores) as consensus:
+        term, last = consensus.core.term, consensus.core.log.last_index  # with a slow disk, the first election may fail
         with pytest.raises(NotLeader):
-            await consensus.propose([b"duty"], only_in_term=1)
-        assert last_index(await consensus.propose([b"duty"], only_in_term=2)) == 3
+            await consensus.propose([b"duty"], only_in_term=term - 1)
+        assert last_index(await consensus.propose([b"duty"], only_in_term=term)) == last + 1
 
 
 async def test_too_much_is_refused_and_changes_nothing(open_stores: Open) -> None:

@@ -239,6 +239,7 @@ PACKETS = 50_000
 STREAMS = 4_000
 
 
+@pytest.mark.long
 @pytest.mark.timeout(900)
 def test_mutated_packets_and_streams_never_break_a_member() -> None:
     """Fixed seed. Whatever arrives, the core keeps its bounds and its own place in the pool."""

@@ -28,7 +28,8 @@ ACCOUNT = "/api/v1/namespaces/ns1/serviceaccounts/web"
 
 
 class Clock:
-    now_s = float(int(time.time()))
+    def __init__(self) -> None:
+        self.now_s = float(int(time.time()))
 
     def __call__(self) -> float:
         return self.now_s
