@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import shutil
 import subprocess
 import sys
 from collections.abc import AsyncIterator
@@ -61,6 +62,8 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.long
+@pytest.mark.skipif(not (shutil.which("unshare") and shutil.which("ip")), reason="needs unshare and ip on PATH")
 def test_all_addresses_of_ipv4_are_none_of_ipv6() -> None:
     """gRPC takes 0.0.0.0 for both. In a network of its own, where nobody else can reach the port."""
     alone = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$0" -c "$1"']
