@@ -182,7 +182,8 @@ def _open_streams() -> None:
 def _give_up_output() -> None:
     """Drops what is still to be written, so that the interpreter's last flush is quiet."""
     null = os.open(os.devnull, os.O_WRONLY)
-    os.dup2(null, sys.stdout.fileno())
+    for stream in (sys.stdout, sys.stderr):
+        os.dup2(null, stream.fileno())
     os.close(null)
 
 

@@ -176,7 +176,7 @@ def test_a_reader_that_goes_away_is_no_traceback() -> None:
     [
         ('"$@" -h >/dev/full', exits.FAILED, "rostra: cannot write: No space left on device\n"),
         ('PYTHONUNBUFFERED= "$@" -h >/dev/full', exits.FAILED, "rostra: cannot write: No space left on device\n"),
-        ('"$@" -h >/dev/full 2>&1', exits.FAILED, ""),
+        ('PYTHONUNBUFFERED= "$@" -h >/dev/full 2>&1', exits.FAILED, ""),
         ('"$@" -h >&-', exits.OK, ""),
         ('"$@" -h <&- >&- 2>&-', exits.OK, ""),
         ('"$@" nothing 2>&-', exits.NO_COMMAND, ""),
