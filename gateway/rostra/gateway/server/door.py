@@ -15,6 +15,7 @@ from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.server import ServerState
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
 from rostra.common.views.barriers import Barrier
 from rostra.common.views.callers import Rights
@@ -22,9 +23,8 @@ from rostra.common.views.reader import BatchWriter
 from rostra.gateway import metrics
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import Date
-from rostra.gateway.http.body_limits import BodyLimit, limit_for
+from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.parking import Parking
@@ -73,7 +73,7 @@ class Door:
         self,
         table: Table,
         reads: Reads,
-        keys: KeyApi,
+        keys: KeyValueClient,
         writer: BatchWriter,
         settings: GatewaySettings,
         guard: Guard | None = None,
@@ -84,7 +84,7 @@ class Door:
         self.table = table
         self.reads = reads
         self.change_limits(settings.limits)
-        self.rules = Rules(settings)
+        self.rules = Rules(settings, table)
         self.date = Date()
         self.prepared: dict[tuple[bytes, bytes, tuple[str, ...]], Read | KeyGet] = {}
         self.state = ServerState()
@@ -136,8 +136,10 @@ class Door:
         length needs no limit."""
         if method != b"PUT":
             return BodyLimit(self.limits.body_bytes)
-        route = self.table.by_path.get(path, {}).get("PUT")
-        return None if route is not None and route.streams_body else limit_for(path, self.limits)
+        route = self.table.route("PUT", path)
+        if route is None:
+            return BodyLimit(self.limits.body_bytes)
+        return None if route.streams_body else route.body_limit(self.limits)
 
     def cached_response(self, read: Read, barrier: Barrier | None = None) -> bytes:
         """The whole response, for a connection that stays open, if it needs no waiting; else empty bytes."""

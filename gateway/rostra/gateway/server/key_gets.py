@@ -16,10 +16,10 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import FoundKey, FoundKeys
 from rostra.common.model.keys import rule_name
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.views.callers import Rights
 from rostra.errors import RostraError
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import KEEPS, Answer, Date, encode, error_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.reads.key_get import KeyGet
@@ -63,14 +63,14 @@ class KeyCycle(ReadyCycle):
             get.batch = self._protocol.door.key_batch(get.consistency, self._rights)
         get.batch.join(self)
 
-    def answer(self, found: FoundKey, contact: Contact, as_of: int, responses: dict[KeyGet, bytes]) -> None:
+    def answer(self, found: FoundKey, contact: Contact, responses: dict[KeyGet, bytes]) -> None:
         """Answers with the key. ``responses`` are those of the same batch, which equal requests share."""
         get, door = self.get, self._protocol.door
         if not self._rights.is_current:
             self.answer_by(self._ask_again())
             return
         date = door.date.now()
-        if self.connection is KEEPS and (response := responses.get(get) or get.kept_response(found, contact, date, as_of)):
+        if self.connection is KEEPS and (response := responses.get(get) or get.kept_response(found, contact, date)):
             self.write(response)
             return
         answer = get.answer(found, contact)
@@ -83,19 +83,8 @@ class KeyCycle(ReadyCycle):
             self.send_answer(answer)
             return
         response = responses[get] = encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), date)
-        get.keep_response(found, contact, date, as_of, response)
+        get.keep_response(found, contact, date, response)
         self.write(response)
-
-    def answer_as_of(self, index: int, date: bytes) -> bool:
-        """Sends the last response again if it is of this state. Returns whether it was."""
-        response = self.get.response_as_of(index, date) if self.connection is KEEPS and self._rights.is_current else b""
-        if not response:
-            return False
-        try:
-            self.write(response)
-        except Exception as error:  # a defect affects only the request that met it, not the others in the batch
-            self.fail(error)
-        return True
 
     async def _ask_again(self) -> Answer:
         """The answer with the present rights of the token."""
@@ -104,7 +93,7 @@ class KeyCycle(ReadyCycle):
             rights = await door.guard.rights(self.secret)
             check_key(rights, get.key)
             with acting_for(self.secret):
-                found = await door.keys.get((get.key,), get.consistency)
+                found = await door.keys.find((get.key,), get.consistency)
             if rights.is_current:
                 return get.answer(found.keys[0], found.contact)
 
@@ -121,7 +110,9 @@ Waiting: TypeAlias = dict[bytes, list[KeyCycle]]
 class KeyBatch:
     """Collects the gets of one consistency, of tokens that may see the same. The catalog is asked with one of these tokens."""
 
-    def __init__(self, keys: KeyApi, consistency: Consistency, spawn: Callable[[Coroutine[Any, Any, None]], object], date: Date) -> None:
+    def __init__(
+        self, keys: KeyValueClient, consistency: Consistency, spawn: Callable[[Coroutine[Any, Any, None]], object], date: Date
+    ) -> None:
         self._keys = keys
         self._consistency = consistency
         self._spawn = spawn
@@ -141,31 +132,9 @@ class KeyBatch:
         self._filling.append(cycle)
 
     def _close(self) -> None:
-        waiting: Waiting = {}
-        try:
-            self._send_again()
-            if not (waiting := self._take()):
-                return
-            keys = first_keys(waiting)
-            with acting_for(_secret(waiting)):
-                found = self._keys.get_at_once(keys, self._consistency)
-        except Exception as error:  # nobody else would answer these requests
-            for cycle in _all(waiting or self._take()):
-                cycle.fail(error)
-            return
-        if found is not None:
-            _answer(waiting, keys, found)
-        if waiting:
+        if waiting := self._take():
             self._is_asking = True
             self._spawn(self._ask(waiting))
-
-    def _send_again(self) -> None:
-        """Answers the requests whose last response is of the present state."""
-        with acting_for(self._filling[-1].secret):
-            index = self._keys.index_now(self._consistency)
-        if index:
-            date = self._date.now()
-            self._filling = [cycle for cycle in self._filling if not cycle.answer_as_of(index, date)]
 
     async def _ask(self, waiting: Waiting) -> None:
         """Asks until all are answered, and then for those that came meanwhile."""
@@ -173,7 +142,7 @@ class KeyBatch:
             while waiting:
                 keys = first_keys(waiting)
                 with acting_for(_secret(waiting)):
-                    found = await self._keys.get(keys, self._consistency)
+                    found = await self._keys.find(keys, self._consistency)
                 _answer(waiting, keys, found)
                 waiting = waiting or self._take()
         except Exception as error:
@@ -217,7 +186,7 @@ def _answer(waiting: Waiting, keys: Sequence[bytes], found: FoundKeys) -> None:
             if cycle.disconnected:
                 continue
             try:
-                cycle.answer(result, found.contact, found.as_of, responses)
+                cycle.answer(result, found.contact, responses)
             except Exception as error:  # a defect affects only the request that met it, not the others in the batch
                 cycle.fail(error)
 

@@ -60,8 +60,6 @@ FIRST_SNAPSHOT_S: Final = 1.0
 CATCH_UP_S: Final = 1.0
 """How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
 need all of it."""
-NEAR_TURNS: Final = 20
-"""Turns of the event loop in which a message of a catalog in this process arrives. The next one may come only after a second."""
 WORD_S: Final = 0.050
 """How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
 a barrier."""
@@ -202,19 +200,11 @@ class Hub:
         return applied.index
 
     async def _show(self, index: int, *, comes_soon: bool) -> None:
-        if self._watch_driver.is_near:
-            for _ in range(NEAR_TURNS):
-                await asyncio.sleep(0)
-                if self.shows(index):
-                    return
-        if comes_soon:
+        if comes_soon and not self.shows(index):
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(WORD_S):
                     await self._watch_driver.applied.wait_for(index)
         await self.caught_up(index, timeout_s=CATCH_UP_S)
-
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        return () if self._near is None or self.callers.refusal else self._near.write_at_once(commands)
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
         if self._near is not None and not self.callers.refusal:

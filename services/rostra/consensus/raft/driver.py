@@ -17,11 +17,11 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from random import Random
 from typing import Final
 
-from rostra.common.model.consensus import Committed, CommittedEntry, TakeEntries
+from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.events import Event
-from rostra.consensus.core.messages import AppendRequest, Contradiction, Message, ReadIndexQuery, ReadIndexReply
+from rostra.consensus.core.messages import AppendRequest, Contradiction, Message
 from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
 from rostra.consensus.core.raft import Core, Role
 from rostra.consensus.core.ready import Options, Ready
@@ -31,7 +31,6 @@ from rostra.consensus.raft.proposer import Proposer
 from rostra.consensus.raft.reads import ReadBatches
 from rostra.consensus.raft.state_machines import StateMachines
 from rostra.consensus.service import report
-from rostra.consensus.service.convert import committed
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import HEARTBEAT_DELAY, RAFT, Elections, count_event, observe_step
 from rostra.consensus.service.proposals import Outcome
@@ -102,7 +101,6 @@ class Consensus:
         self._last_leadership: object = None
         self._forwarded_at: dict[str, float] = {}
         """When each server last forwarded a proposal here, by node ID."""
-        self.dropped_messages = 0
         self._contradiction = ""
 
     # -- start and stop ----------------------------------------------------------------------------------------------
@@ -238,7 +236,6 @@ class Consensus:
                 break
 
     def _report_contradiction(self, message: Message, text: str) -> None:
-        self.dropped_messages += 1
         if text != self._contradiction:  # a server may repeat it with every heartbeat
             self._contradiction = text
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
@@ -291,28 +288,10 @@ class Consensus:
 
     def deliver(self, batch: Iterable[Message]) -> None:
         """Takes messages from other servers, in order. Drops those that are more than ``max_inbox``."""
-        later = [message for message in batch if not self._finish_at_once(message)]
-        if not later:
-            return
-        self._inbox.extend(later)
+        self._inbox.extend(batch)
         if len(self._inbox) > self._limits.max_inbox:
-            self.dropped_messages += len(self._inbox) - self._limits.max_inbox
             del self._inbox[self._limits.max_inbox :]
         self.wake()
-
-    def _finish_at_once(self, message: Message) -> bool:
-        """Handles a message about a read index if it needs no turn. A turn would take longer than the read itself."""
-        if isinstance(message, ReadIndexQuery):
-            reply = self.core.reply_at_once(message, self._clock())
-            if reply is not None:
-                self._transport.send(reply.to, (reply,))
-            return reply is not None
-        if isinstance(message, ReadIndexReply):
-            result = self.core.result_at_once(message)
-            if result is not None:
-                self._reads.answer((result,))
-            return result is not None
-        return False
 
     def unreachable(self, peer: PeerId) -> None:
         """The connection to a peer broke: messages in flight count as lost."""
@@ -357,25 +336,6 @@ class Consensus:
             self._forwarded_at[forwarded_by] = self._clock()
         self.wake()
         return future
-
-    def commit_at_once(self, commands: Sequence[bytes], level: int, applied_index: int, applied_term: int) -> Sequence[CommittedEntry]:
-        """Implements ``NearLog``, for the only member of a cluster with its log in memory."""
-        core, log, near = self.core, self.core.log, self.state_machines.near
-        if self._thread is not None or near is None or level > core.configuration.level:
-            return ()
-        if (log.last_index, log.last_term) != (applied_index, applied_term):
-            return ()
-        began = self._clock()
-        entries = core.commit_alone(commands, self._wall_ns())
-        if not entries:
-            return ()
-        self._store.perform([Write(0, entries=entries)])
-        near.skip(log.last_index)
-        self.state_machines.wake()
-        if self.state_machines.is_snapshot_due:
-            self.wake()
-        self._proposer.committed_at_once(len(entries), self._clock() - began)
-        return committed(entries)
 
     def deliver_by(self, take: TakeEntries) -> None:
         """Implements ``NearLog``."""
@@ -439,10 +399,6 @@ class Consensus:
             known = asyncio.get_running_loop().create_future()
             known.set_result(index)
             return known
-        if (asked := self._reads.ask_leader(self.core, mode)) is not None:
-            batch, query = asked
-            self._transport.send(query.to, (query,))
-            return batch
         batch = self._reads.join(mode)
         self.wake()
         return batch

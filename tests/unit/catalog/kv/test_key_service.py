@@ -21,10 +21,8 @@ def put(key: bytes, value: bytes = b"v", **more) -> KeyOperation:
 
 
 async def listed(world: World, prefix: bytes, **options) -> tuple[int, list[KeyValue]]:
-    parts = [part async for part in world.keys.list(prefix, **options)]
-    assert parts[0][0] is not None
-    assert all(meta is None for meta, _ in parts[1:])
-    return parts[0][0].index, [record for _, records in parts for record in records]
+    found = await world.keys.list(prefix, **options)
+    return found.index, [record async for records in found.parts for record in records]
 
 
 async def test_a_key_is_written_read_and_removed(world: World) -> None:
@@ -45,11 +43,7 @@ async def test_a_key_that_is_read_again_and_again_shows_what_is_true(world: Worl
     for number in range(3):
         written = await world.keys.write(put(b"k", b"%d" % number))
         for _ in range(3):
-            ((found,), (near,)) = (
-                (await world.keys.get([b"k"])).results,
-                (world.keys.get_at_once([b"k"]) or await world.keys.get([b"k"])).results,
-            )
-            assert found == near
+            (found,) = (await world.keys.get([b"k"])).results
             assert (found.record.value, found.index) == (b"%d" % number, written.index)
     await world.keys.write(put(b"k", verb=KeyVerb.DELETE))
     assert not (await world.keys.get([b"k"])).results[0].HasField("record")
@@ -110,26 +104,13 @@ async def test_a_transaction_takes_effect_whole_or_not_at_all(world: World) -> N
     assert read_index >= index
 
 
-async def test_within_the_process_a_key_is_read_without_a_turn_of_the_loop(near: World) -> None:
-    near.consensus.knows_at_once = True
+async def test_an_answer_with_several_keys_is_bounded(near: World) -> None:
     await near.keys.write(put(b"k"))
-    answer = near.keys.get_at_once([b"k"])
-    assert answer is not None
-    assert answer.results[0].record.value == b"v"
-
-
-async def test_the_gateway_of_the_process_reads_keys_by_a_call(near: World) -> None:
-    await near.keys.write(put(b"k"))
-    assert near.role.near_keys.get_at_once([b"k"], Consistency.DEFAULT) is None, "the leader has to be asked"
-    near.consensus.knows_at_once = True
-    found = near.role.near_keys.get_at_once([b"k", b"none"], Consistency.DEFAULT)
-    assert found is not None
-    assert [each.record and each.record.value for each in found.keys] == [b"v", None]
+    found = await near.keys.find([b"k", b"none"], Consistency.DEFAULT)
+    assert [each.record is not None for each in found.keys] == [True, False]
     for number in range(8):
         await near.keys.write(put(b"%d" % number, bytes(500_000)))
-    some = near.role.near_keys.get_at_once([b"%d" % number for number in range(8)], Consistency.DEFAULT)
-    assert some is not None
-    assert len(some.keys) == 5
+    assert len((await near.keys.get([b"%d" % number for number in range(8)])).results) == 5
 
 
 async def test_without_a_leader_only_stale_reads_answer(near: World) -> None:

@@ -12,12 +12,11 @@ import pytest
 from grpc import aio
 
 from rostra.agent.process import Role
-from rostra.catalog.role import CatalogRole
+from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.common.model.catalog import Node
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import consul_service, tagged_addresses
 from rostra.common.role_clients.agent import AgentClient
-from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
@@ -38,14 +37,13 @@ from rostra.gossip.swim.timing import DEV
 from rostra.local.role import LocalRole, LocalSettings
 from rostra.v1 import (
     agent_pb2_grpc,
-    catalog_pb2_grpc,
-    catalog_stream_pb2_grpc,
     consensus_pb2_grpc,
     dns_pb2_grpc,
     event_pb2_grpc,
     gossip_pb2_grpc,
 )
 from tests.support.waiting import until
+from tests.unit.catalog.listing_client import ListingClient
 
 IDENTITY = Identity("n1", "3f8d9e54-2a43-4f0c-9a5e-0d8f3c1b7a11", "dc1", "127.0.0.1", "127.0.0.1", server=True)
 
@@ -91,20 +89,19 @@ class World:
         self.consensus = ConsensusClient(channel, IDENTITY)
         if isinstance(channel, InProcessChannel):  # as in an agent with all roles
             self.consensus.near_log = self.consensus_role.consensus
-        self.catalog_role = CatalogRole(IDENTITY, self.consensus, self.gossip)
+        self.catalog_role = CatalogRole(IDENTITY, self.consensus, self.gossip, CatalogSettings())
         near = self.catalog_role.writes if isinstance(channel, InProcessChannel) else None
         self.hub = Hub(FixedUpstreams([Upstream("here", channel)]), IDENTITY, near=near)
         node = Node("n1", "127.0.0.1", IDENTITY.id, tagged_addresses("127.0.0.1"))
         self.local_role = LocalRole(node, [consul_service(8300)], LocalSettings(), self.hub, self.hub, self.control, self.gossip, rng)
         self.dns_role = DnsRole(self.hub, DnsSettings(port=0))
-        self.catalog = CatalogClient(channel)
+        self.catalog = ListingClient(channel)
         self.agent = AgentClient(channel)
         self.events = EventClient(channel)
         self.dns = DnsClient(channel)
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.gossip_role.servicer)
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, self.consensus_role.servicer)
-        handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, self.catalog_role.servicer)
-        handlers.add(catalog_stream_pb2_grpc.add_CatalogStreamServiceServicer_to_server, self.catalog_role.stream_servicer)
+        self.catalog_role.add_servicers(handlers)
         handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, self.local_role.servicer)
         handlers.add(event_pb2_grpc.add_EventServiceServicer_to_server, self.local_role.event_servicer)
         handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, self.dns_role.servicer)
