@@ -12,10 +12,10 @@ import pytest
 
 from rostra.client import Client
 from rostra.client.errors import NotReachable
+from tests.support.waiting import eventually
 
 from .harness.deployment import HOST, Deployment, durable_agent
 from .harness.http import PLAIN
-from .harness.waiting import eventually
 
 pytestmark = pytest.mark.process
 

@@ -31,6 +31,7 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
 from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
+from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient
 
 from .fake_consensus_servicer import IDENTITY, FakeConsensus
@@ -80,12 +81,8 @@ class World:
         self.task = asyncio.create_task(self.role.run())
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 20.0) -> None:
-        """Polls: what is waited for crosses several tasks."""
-        async with asyncio.timeout(timeout_s):
-            while not condition():
-                if self.task.done():
-                    self.task.result()
-                await asyncio.sleep(0.002)
+        """Also ends with the error of the catalog, if that fails."""
+        await until(lambda: condition() or (self.task.done() and self.task.result()), timeout_s)
 
 
 EVERYBODY_MANAGES = SetAccess(Token(ANONYMOUS_TOKEN, policies=(Link(MANAGEMENT_POLICY),)))

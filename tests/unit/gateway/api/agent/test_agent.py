@@ -13,8 +13,9 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.agent import LocalCheck
 from rostra.gateway.http.request import Request
+from tests.support.waiting import until
 
-from ...conftest import World, until
+from ...conftest import World
 
 
 async def test_self_describes_the_agent_in_consuls_shape(world: World) -> None:
@@ -299,7 +300,7 @@ async def test_a_client_that_leaves_a_stream_ends_it(world: World) -> None:
         try:
             while True:
                 yield "line"
-                await asyncio.sleep(0.001)
+                await asyncio.sleep(0)
         finally:
             ended.set()
 
