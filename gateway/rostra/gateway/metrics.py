@@ -14,7 +14,4 @@ REFUSED: Final = Counter("rostra_gateway_refused", "Requests and connections ref
 PAGES: Final = Counter("rostra_gateway_console_pages", "Pages of the web console")
 LATE_ANSWERS: Final = Counter("rostra_gateway_console_late_answers", "Pages sent without their first answer, because it took too long")
 
-FROM_MEMO: Final = REQUESTS.labels("memo")
-FROM_VIEW: Final = REQUESTS.labels("view")
-FROM_CATALOG: Final = REQUESTS.labels("catalog")
-FROM_ROUTE: Final = REQUESTS.labels("route")
+WAYS: Final = {way: REQUESTS.labels(way) for way in ("memo", "view", "catalog", "route")}

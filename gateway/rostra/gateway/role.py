@@ -106,7 +106,7 @@ class GatewayRole:
         ``autopilot`` its endpoints answer with an error. ``servers_elsewhere`` returns the Raft servers of another datacenter.
         ``explanations`` says what is in DNS. Without ``acl``, there are no routes for it. ``callers`` knows what a token may do;
         ``authorize`` asks the catalog about operations through gossip;
-        ``default_token`` returns that of requests without one. After a change of ``rates``, call ``reload``."""
+        ``default_token`` returns that of requests without one."""
         node_coordinates = NodeCoordinates(gossip, coordinates, callers)
         self._reads = reads = Reads(reader, node_coordinates, settings)
         datacenters = datacenters or SingleDatacenter(settings.datacenter)
@@ -168,8 +168,6 @@ class GatewayRole:
             datacenters=datacenters,
         )
         self.door = Door(self.table, reads, keys, writer, settings, guard, rates)
-        if callers is not None:
-            callers.on_switch = self._forget_reads
         self._sockets = Sockets(self.door, settings, tls)
         self._started = False
 
@@ -189,15 +187,11 @@ class GatewayRole:
 
     def reload(self, limits: Limits, web_origins: Sequence[str], *, read_only: bool) -> None:
         """Applies new limits and rules for web pages, also to open connections. The timeout of TLS handshakes stays as it is."""
-        self.door.change_limits(limits)
+        self.door.limits = limits
         self.door.rules.pages.origins = web_origins
         self.door.rules.pages.read_only = read_only
         self._reads.query_slots.limit = limits.blocked_queries
         self._reads.results.max_bytes = limits.answer_bytes
-
-    def _forget_reads(self) -> None:
-        self.door.memo.clear()
-        self.door.prepared.clear()
 
     async def start(self) -> None:
         """Opens the sockets. Raises an error that names the address if one cannot be bound."""

@@ -75,8 +75,6 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """Indent every answer, as Consul does with ``-dev``."""
     default_query_time_s: float = 300.0
     max_query_time_s: float = 600.0
-    busy_poll_s: float = 0.00005
-    """How long the loop stays awake after an answer if requests follow each other quickly. 0 turns this off."""
     drain_s: float = 0.25
     """How long requests on keep-alive connections are still answered when the gateway stops."""
     response_headers: dict[str, str] = {}

@@ -136,9 +136,7 @@ class World:
     def answered_from(self, way: str) -> int:
         """Requests answered from the memo or from a view since this was made: what the door has counted, and has shown already."""
         shown = requests_shown(way) - self._shown[way]
-        return (
-            int(shown) + {"memo": self.role.door.from_memo, "view": self.role.door.from_view, "catalog": self.role.door.from_catalog}[way]
-        )
+        return int(shown) + self.role.door.answered[way]
 
     async def start(self, settings: GatewaySettings | None = None) -> None:
         settings = settings or GatewaySettings()

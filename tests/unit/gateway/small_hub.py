@@ -169,24 +169,16 @@ class SmallHub:
         self.commands.append(command)
         return self.apply(command)
 
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        """As a catalog with its log in memory. Without a leader and after a failure, nothing is done."""
-        if self.failure is not None or not self.leader or self.told is not None:
-            return ()
-        outcomes: list[Outcome] = []
-        for command in commands:
-            try:
-                check_command(command)
-                self.commands.append(command)
-                outcomes.append(self.apply(command))
-            except RostraError as error:
-                outcomes.append(error)
-        return outcomes
-
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
-        if self.told is None:
+        """Without a leader and after a failure, nothing is done."""
+        if self.told is not None:
+            self.told.append(tell)
+        elif self.failure is None and self.leader:
+            check_command(command)
+            self.commands.append(command)
+            tell(self.apply(command))
+        else:
             return False
-        self.told.append(tell)
         return True
 
     def shows(self, index: int) -> bool:

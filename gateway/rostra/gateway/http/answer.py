@@ -1,4 +1,4 @@
-"""An answer, and its bytes. All ways through the gateway encode their answers here, so the bytes cannot differ."""
+"""An answer, and its bytes. Cached responses and all others are encoded here, so the bytes cannot differ."""
 
 from __future__ import annotations
 

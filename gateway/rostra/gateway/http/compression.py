@@ -53,19 +53,20 @@ def part(text: bytes, level: int = _LEVEL) -> bytes:
     return packer.compress(text) + packer.flush(zlib.Z_SYNC_FLUSH)
 
 
-async def compress_large(body: bytes) -> bytes:
-    """Compresses a body in the thread."""
-    return await asyncio.get_running_loop().run_in_executor(_THREAD, compress, body)
-
-
 def is_worth_it(headers: Sequence[Header], body: bytes) -> bool:
     """Whether to compress an answer for a client that accepts it."""
     return len(body) >= MIN_BYTES and not any(name == b"Content-Encoding" for name, _ in headers)
+
+
+def compressed_now(answer: Answer) -> Answer:
+    """The answer with its body compressed."""
+    return Answer(answer.status, (GZIP, *answer.headers), compress(answer.body))
 
 
 async def compressed(answer: Answer) -> Answer:
     """The answer, compressed if ``is_worth_it``."""
     if not is_worth_it(answer.headers, answer.body):
         return answer
-    body = compress(answer.body) if len(answer.body) < LARGE_BYTES else await compress_large(answer.body)
-    return Answer(answer.status, (GZIP, *answer.headers), body)
+    if len(answer.body) < LARGE_BYTES:
+        return compressed_now(answer)
+    return await asyncio.get_running_loop().run_in_executor(_THREAD, compressed_now, answer)

@@ -12,11 +12,12 @@ from typing import Final
 
 import httptools
 
-Headers = Sequence[tuple[bytes, bytes]]
+Headers = Sequence[tuple[str, str]]
+"""Names in lower case, and values."""
 
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
-_HOST: Final = re.compile(rb"[A-Za-z0-9._~!$&'()*+,;=:%\[\]-]*")
+_HOST: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+,;=:%\[\]-]*")
 """Characters of a host with port (RFC 3986 section 3.2.2)."""
 BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2}).{0,2}", re.DOTALL)
 """A percent sign without two hexadecimal digits after it."""
@@ -35,19 +36,19 @@ def bad_request(problem: str) -> Refused:
     return Refused("not_http", 400, f"400 Bad Request: {problem}")
 
 
-def check_head(version: str, headers: Headers, by_name: Mapping[bytes, bytes]) -> None:
+def check_head(version: str, headers: Headers, by_name: Mapping[str, str]) -> None:
     """Raises ``Refused`` for an invalid head. ``by_name`` has one value for each header name."""
     if version not in ("1.0", "1.1"):
         raise bad_request("unsupported protocol version")
-    host = by_name.get(b"host")
+    host = by_name.get("host")
     if host is None:
         if version == "1.1":
             raise bad_request("missing required Host header")
-    elif len(by_name) < len(headers) and sum(name == b"host" for name, _ in headers) > 1:
+    elif len(by_name) < len(headers) and sum(name == "host" for name, _ in headers) > 1:
         raise bad_request("too many Host headers")
     elif _HOST.fullmatch(host) is None:
         raise bad_request("malformed Host header")
-    if b"transfer-encoding" in by_name:
+    if "transfer-encoding" in by_name:
         _check_transfer_encoding(version, headers)
 
 
@@ -55,24 +56,19 @@ def _check_transfer_encoding(version: str, headers: Headers) -> None:
     """Accepts only ``chunked``, and only in HTTP/1.1: in 1.0 its meaning is not defined (RFC 9112 section 6.1)."""
     if version == "1.0":
         raise bad_request("Transfer-Encoding in HTTP/1.0")
-    if any(name == b"transfer-encoding" and value.lower() != b"chunked" for name, value in headers):
+    if any(name == "transfer-encoding" and value.lower() != "chunked" for name, value in headers):
         raise Refused("not_http", 501, "Unsupported transfer encoding")
 
 
-def awaits_continue(version: str, headers: Headers, by_name: Mapping[bytes, bytes]) -> bool:
+def awaits_continue(version: str, headers: Headers, by_name: Mapping[str, str]) -> bool:
     """Whether the client sends its body only after ``100 Continue`` (RFC 9110 section 10.1.1). A client without a body or with HTTP/1.0
     does not wait. Raises ``Refused`` for any other expectation."""
-    if b"expect" not in by_name:
+    if "expect" not in by_name:
         return False
     for name, value in headers:
-        if name == b"expect" and any(each.strip().lower() not in (b"100-continue", b"") for each in value.split(b",")):
+        if name == "expect" and any(each.strip(" \t").lower() not in ("100-continue", "") for each in value.split(",")):
             raise Refused("expectation", 417, "Expectation failed: only 100-continue is known")
-    return version == "1.1" and has_body(by_name)
-
-
-def has_body(by_name: Mapping[bytes, bytes]) -> bool:
-    """Whether a body follows the head."""
-    return by_name.get(b"content-length", b"0") != b"0" or b"transfer-encoding" in by_name
+    return version == "1.1" and (by_name.get("content-length", "0") != "0" or "transfer-encoding" in by_name)
 
 
 def split_target(target: bytes) -> tuple[bytes, bytes]:

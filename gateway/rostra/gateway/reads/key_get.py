@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from msgspec import Struct
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.key_answers import FoundKey
@@ -10,25 +10,14 @@ from rostra.gateway.http.answer import Answer
 from rostra.gateway.reads.key_values import key_json, list_answer, list_body, raw_answer, raw_body
 from rostra.gateway.reads.reads import contact_headers
 
-KEPT_BYTES: Final = 16 * 1024
-"""Longer responses are not kept for the next request."""
 
+class KeyGet(Struct, frozen=True):
+    """A key, and how to show it."""
 
-class KeyGet:
-    """One prepared get: a key, and how to show it. It keeps its last response, which is sent again while nothing that it states changes."""
-
-    __slots__ = ("_kept", "_kept_as_of", "batch", "consistency", "gzip", "is_raw", "key", "pretty")
-
-    def __init__(self, key: bytes, consistency: Consistency, *, is_raw: bool, pretty: bool, gzip: bool) -> None:
-        self.key = key
-        self.consistency = consistency
-        self.is_raw = is_raw
-        self.pretty = pretty
-        self.gzip = gzip
-        self.batch: Any = None
-        """The ``KeyBatch`` that answers this get, once it has been asked."""
-        self._kept: tuple[FoundKey, Contact, bytes, bytes] | None = None
-        self._kept_as_of = 0
+    key: bytes
+    consistency: Consistency
+    is_raw: bool
+    pretty: bool
 
     def answer(self, found: FoundKey, contact: Contact) -> Answer:
         """The answer, not compressed."""
@@ -36,19 +25,3 @@ class KeyGet:
         if self.is_raw:
             return raw_answer(raw_body(record) if record else b"", self.pretty, headers)
         return list_answer(list_body([key_json(record)] if record else []), self.pretty, headers)
-
-    def response_as_of(self, index: int, date: bytes) -> bytes:
-        """The last response if it is of this state; else empty bytes."""
-        return self._kept[3] if index == self._kept_as_of and self._kept is not None and self._kept[2] is date else b""
-
-    def kept_response(self, found: FoundKey, contact: Contact, date: bytes, as_of: int) -> bytes:
-        """The last response if it still says what is true; else empty bytes."""
-        kept = self._kept
-        if kept is None or kept[2] is not date or kept[0] != found or kept[1] != contact:
-            return b""
-        self._kept_as_of = as_of
-        return kept[3]
-
-    def keep_response(self, found: FoundKey, contact: Contact, date: bytes, as_of: int, response: bytes) -> None:
-        """Keeps a short response."""
-        self._kept, self._kept_as_of = (found, contact, date, response) if len(response) <= KEPT_BYTES else None, as_of

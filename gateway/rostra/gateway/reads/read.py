@@ -1,4 +1,4 @@
-"""A catalog or health read, prepared from its request. The protocol keeps it for further requests of the same URL."""
+"""A catalog or health read, prepared from its request. The router keeps it for further requests of the same URL."""
 
 from __future__ import annotations
 

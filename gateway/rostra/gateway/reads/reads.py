@@ -1,6 +1,6 @@
 """Answers to reads: with the requested consistency, blocking if requested, with Consul's headers (docs/architecture.md, "A read").
 
-``Reads.answer`` does everything and may wait, so it needs a task. The protocol needs none for the other methods, except the last:
+``Reads.answer`` does everything and may wait, so it needs a task. The other methods need none, except the last:
 
 ``cached_response``   the whole response as bytes, if it needs no waiting
 ``encoded_response``  the whole response as bytes, rendered if it is not cached
@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.coordinates import Coordinate
@@ -133,14 +133,9 @@ class Reads:
         topics = rights.see(lookup.topics)
         render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, predicate)  # noqa: E731
         results = self.results.get((topics, lookup.key, text), render)
-        shown: dict[str, Any] = {"pretty": pretty, "cacheable": cacheable, "near": near, "gzip": gzip}
-        return Read(lookup, results, options, topics=topics, text=text, match=predicate, **shown)
-
-    def with_rights(self, read: Read, rights: Rights) -> Read:
-        """The same read with other rights."""
-        match = (read.text, read.match) if read.match is not None else None
-        shown: dict[str, Any] = {"pretty": read.pretty, "cacheable": read.is_cached, "near": read.near, "gzip": read.gzip}
-        return self.prepare(read.lookup, read.options, match=match, **shown, rights=rights)
+        return Read(
+            lookup, results, options, topics=topics, text=text, match=predicate, pretty=pretty, cacheable=cacheable, near=near, gzip=gzip
+        )
 
     async def answer(self, read: Read, *, may_block: bool = True) -> Answer:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""

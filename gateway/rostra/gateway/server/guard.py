@@ -5,7 +5,7 @@ Rights on names that only the body or a record has are decided where the record 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from rostra.common.access.levels import Resource
@@ -14,8 +14,8 @@ from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.views.callers import EVERYBODY, Callers, Rights
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.request_rights import RIGHTS, On, row_variant
-from rostra.gateway.http.request import Parameters, Request
+from rostra.gateway.api.base.request_rights import RIGHTS, On, Right, row_variant
+from rostra.gateway.http.request import Request
 from rostra.gateway.http.request_token import request_token
 
 if TYPE_CHECKING:
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-TOKEN_HEADER: Final = b"x-consul-token"
 DECIDED_LATER: Final = frozenset({Resource.KEY, Resource.KEYRING})
 """The catalog knows the exact name of a key. A refusal about the keyring has a form of its own."""
 
@@ -54,31 +53,38 @@ class Guard:
         """Whether this process looks tokens up. It changes when the catalog says so."""
         return self._is_on if self._callers is None else self._callers.is_on
 
-    def is_idle_for(self, request: Request) -> bool:
-        """Whether there is nothing to check, and no token to pass on."""
-        return not self.is_on and not self.secret_of(request)
-
     def secret_of(self, request: Request) -> str:
         """The secret that the request acts for. Without access control, a text that cannot be passed on counts as no token."""
         secret = request_token(request) or self._default_token()
         return secret if self.is_on or is_secret(secret) else ""
 
-    def secret_in(self, query: bytes, headers: Mapping[bytes, bytes]) -> str:
-        """``secret_of`` a request that is not parsed yet."""
-        if b"token" not in query and TOKEN_HEADER not in headers and b"authorization" not in headers:
-            return self._default_token()
-        named = {name.decode("latin-1"): headers[name].decode("latin-1") for name in (TOKEN_HEADER, b"authorization") if name in headers}
-        return self.secret_of(Request(parameters=Parameters(query.decode("latin-1")), headers=named))
+    def admit_now(self, route: Route, request: Request) -> Request | None:
+        """The request with its token and rights. None if these must be looked up first. Raises as ``_admit`` does."""
+        secret = self.secret_of(request)
+        if not secret and not self.is_on:
+            return request
+        needed = _needed(route, request)
+        callers = self._callers_for(route, request) if needed else None
+        rights = EVERYBODY if callers is None else callers.rights_now(secret)
+        return None if rights is None else self._admit(request, needed, secret, rights)
 
-    def rights_now(self, secret: str) -> Rights | None:
-        """The rights of a token, if they are known."""
-        return EVERYBODY if self._callers is None else self._callers.rights_now(secret)
+    async def act_for(self, route: Route, request: Request, work: Callable[[Request], Awaitable[T]]) -> T:
+        """Lets the present task act for the token of the request, and returns what ``work`` makes of the admitted request. If the rights
+        change before a read has its result, it is admitted and begun again. Raises ``PermissionDenied`` also for an unknown token."""
+        secret = self.secret_of(request)
+        TOKEN.set(secret)
+        CLIENT.set("" if route.method == "GET" else request.client)
+        needed = _needed(route, request) if secret or self.is_on else ()
+        callers = self._callers_for(route, request) if needed else None
 
-    async def rights(self, secret: str) -> Rights:
-        """The rights of a token. Raises ``PermissionDenied`` if it is unknown."""
-        return EVERYBODY if self._callers is None else await self._callers.rights(secret)
+        async def attempt(rights: Rights) -> T:
+            return await work(self._admit(request, needed, secret, rights))
 
-    def callers_for(self, route: Route, request: Request) -> Callers | None:
+        if callers is None:
+            return await attempt(EVERYBODY)
+        return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.rights(secret)))
+
+    def _callers_for(self, route: Route, request: Request) -> Callers | None:
         """Who knows the rights of the request's token: the datacenter that it asks, if the endpoint can ask another one."""
         elsewhere = other_datacenter(request.parameters.get("dc"), self._datacenter) if "dc" in route.parameters else ""
         if not elsewhere or self._callers is None or self._datacenters is None:
@@ -90,21 +96,8 @@ class Guard:
                 return self._callers
             raise no_path() from error
 
-    async def admit(self, route: Route, request: Request) -> Request:
-        """Lets the present task act for the token of the request. Returns the request with its rights. Raises ``PermissionDenied`` if it
-        lacks one that the endpoint always needs."""
-        if route.method != "GET":
-            CLIENT.set(request.client)
-        if self.is_idle_for(request):
-            return request
-        secret = self.secret_of(request)
-        TOKEN.set(secret)
-        exact = RIGHTS.get(f"{route.method} {request.path}")  # a path like /v1/acl/token/self has a row, but no route of its own
-        needed = RIGHTS[row_variant(f"{route.method} {route.path}", request.parameters)] if exact is None else exact
-        if not needed:
-            return request
-        callers = self.callers_for(route, request)
-        rights = EVERYBODY if callers is None else await callers.rights(secret)
+    def _admit(self, request: Request, needed: Sequence[Right], secret: str, rights: Rights) -> Request:
+        """Raises ``PermissionDenied`` if the token lacks a right that the endpoint always needs."""
         for right in needed:
             if right.hides or right.either or right.on is On.ELSEWHERE or right.resource in DECIDED_LATER:
                 continue
@@ -115,6 +108,7 @@ class Guard:
                 rights.caller.require(right.resource, right.level, name)
         return request.acting(secret, rights)
 
-    async def while_current(self, secret: str, work: Callable[[Rights], Awaitable[T]]) -> T:
-        """The result of a read. If the rights of the token change before it is there, the read begins again with the new ones."""
-        return await work(EVERYBODY) if self._callers is None else await self._callers.while_current(secret, work)
+
+def _needed(route: Route, request: Request) -> Sequence[Right]:
+    exact = RIGHTS.get(f"{route.method} {request.path}")  # a path like /v1/acl/token/self has a row, but no route of its own
+    return RIGHTS[row_variant(f"{route.method} {route.path}", request.parameters)] if exact is None else exact

@@ -1,33 +1,25 @@
 """Gets of single keys. The views do not have the keys, because a store may have millions: the catalog is asked for each of them.
 
 Requests that arrive in the same turn of the event loop go to the catalog together, after the end of the turn. So its answer is fresh enough
-for each of them. A catalog in this process answers within the call. For each consistency, one request to a catalog in another process is in
-progress, and the next one gathers meanwhile.
+for each of them. For each batch, one request to the catalog is in progress, and the next one gathers meanwhile.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from itertools import chain, islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol, TypeAlias
 
 from rostra.common.access.levels import Level, Resource
-from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.key_answers import FoundKey, FoundKeys
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.key_answers import FoundKeys
 from rostra.common.model.keys import rule_name
 from rostra.common.rpc.caller import acting_for
-from rostra.common.views.callers import Rights
-from rostra.errors import RostraError
 from rostra.gateway.api.base.upstreams import KeyApi
-from rostra.gateway.http.answer import KEEPS, Answer, Date, encode, error_answer
-from rostra.gateway.http.compression import GZIP, LARGE_BYTES, compress, compressed, is_worth_it
+from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.request import Request
 from rostra.gateway.reads.key_get import KeyGet
-from rostra.gateway.reads.read import Read
-from rostra.gateway.server.cycles import ReadyCycle
-
-if TYPE_CHECKING:
-    from rostra.gateway.server.door import Connection
 
 MAX_KEYS: Final = 1024
 """Keys in one request to the catalog."""
@@ -35,168 +27,74 @@ MAX_KEY_BYTES: Final = 512 * 1024
 """Bytes of all keys in one request to the catalog."""
 
 
-class Known(NamedTuple):
-    """A read with the token of the request, and what it may do."""
+class Asker(Protocol):
+    """The cycle of a request. A task answers it if the rights of its token have changed."""
 
-    read: Read | KeyGet
-    secret: str
-    rights: Rights
+    is_gone: bool
 
+    def send(self, answer: Answer) -> None: ...
 
-class KeyCycle(ReadyCycle):
-    """A get of a key that the protocol answers."""
+    def fail(self, error: Exception) -> None: ...
 
-    __slots__ = ("_rights", "get", "secret")
-
-    def __init__(self, protocol: Connection, get: KeyGet, connection: bytes, secret: str, rights: Rights) -> None:
-        self._protocol = protocol  # without a call of the base class: thousands of these are made in a second
-        self._ready_answer = self._cancel = None
-        self.connection = connection
-        self.response_complete = self.disconnected = False
-        self.get = get
-        self.secret = secret
-        self._rights = rights
-
-    def start(self) -> None:
-        get = self.get
-        if get.batch is None:
-            get.batch = self._protocol.door.key_batch(get.consistency, self._rights)
-        get.batch.join(self)
-
-    def answer(self, found: FoundKey, contact: Contact, as_of: int, responses: dict[KeyGet, bytes]) -> None:
-        """Answers with the key. ``responses`` are those of the same batch, which equal requests share."""
-        get, door = self.get, self._protocol.door
-        if not self._rights.is_current:
-            self.answer_by(self._ask_again())
-            return
-        date = door.date.now()
-        if self.connection is KEEPS and (response := responses.get(get) or get.kept_response(found, contact, date, as_of)):
-            self.write(response)
-            return
-        answer = get.answer(found, contact)
-        if get.gzip and is_worth_it(answer.headers, answer.body):
-            if len(answer.body) >= LARGE_BYTES:
-                self.answer_by(compressed(answer))
-                return
-            answer = Answer(answer.status, (GZIP, *answer.headers), compress(answer.body))
-        if self.connection is not KEEPS:
-            self.send_answer(answer)
-            return
-        response = responses[get] = encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), date)
-        get.keep_response(found, contact, date, as_of, response)
-        self.write(response)
-
-    def answer_as_of(self, index: int, date: bytes) -> bool:
-        """Sends the last response again if it is of this state. Returns whether it was."""
-        response = self.get.response_as_of(index, date) if self.connection is KEEPS and self._rights.is_current else b""
-        if not response:
-            return False
-        try:
-            self.write(response)
-        except Exception as error:  # a defect affects only the request that met it, not the others in the batch
-            self.fail(error)
-        return True
-
-    async def _ask_again(self) -> Answer:
-        """The answer with the present rights of the token."""
-        door, get = self._protocol.door, self.get
-        while True:
-            rights = await door.guard.rights(self.secret)
-            check_key(rights, get.key)
-            with acting_for(self.secret):
-                found = await door.keys.get((get.key,), get.consistency)
-            if rights.is_current:
-                return get.answer(found.keys[0], found.contact)
+    def answer_in_task(self) -> None: ...
 
 
-def check_key(rights: Rights, key: bytes) -> None:
-    """Raises ``PermissionDenied`` if the token may not read the key."""
-    rights.caller.require(Resource.KEY, Level.READ, rule_name(key))
+class Asked(NamedTuple):
+    """A get that waits for the catalog."""
+
+    cycle: Asker
+    get: KeyGet
+    request: Request
 
 
-Waiting: TypeAlias = dict[bytes, list[KeyCycle]]
+Waiting: TypeAlias = dict[bytes, list[Asked]]
 """Requests by key."""
+Batch: TypeAlias = tuple[Consistency, tuple[str, ...]]
+"""A consistency, and the scope of tokens that may see the same. The catalog is asked with one of these tokens."""
 
 
-class KeyBatch:
-    """Collects the gets of one consistency, of tokens that may see the same. The catalog is asked with one of these tokens."""
+class KeyGets:
+    """Collects the gets of one door in batches."""
 
-    def __init__(self, keys: KeyApi, consistency: Consistency, spawn: Callable[[Coroutine[Any, Any, None]], object], date: Date) -> None:
+    def __init__(self, keys: KeyApi, spawn: Callable[[Coroutine[Any, Any, None]], object]) -> None:
         self._keys = keys
-        self._consistency = consistency
         self._spawn = spawn
-        self._date = date
-        self._filling: list[KeyCycle] = []
-        self._is_asking = False
+        self._filling: dict[Batch, Waiting] = {}
+        """Has each batch for as long as its task runs."""
 
-    @property
-    def is_busy(self) -> bool:
-        """Whether requests wait."""
-        return self._is_asking or bool(self._filling)
+    def join(self, cycle: Asker, get: KeyGet, request: Request) -> None:
+        """Adds an admitted request. Raises ``PermissionDenied`` if its token may not read the key."""
+        request.rights.caller.require(Resource.KEY, Level.READ, rule_name(get.key))
+        batch = (get.consistency, request.rights.scope)
+        if (filling := self._filling.get(batch)) is None:
+            filling = self._filling[batch] = {}
+            self._spawn(self._ask(batch))
+        filling.setdefault(get.key, []).append(Asked(cycle, get, request))
 
-    def join(self, cycle: KeyCycle) -> None:
-        """Adds a request."""
-        if not self._filling and not self._is_asking:
-            asyncio.get_running_loop().call_soon(self._close)
-        self._filling.append(cycle)
-
-    def _close(self) -> None:
+    async def _ask(self, batch: Batch) -> None:
+        """Asks until all are answered, and then for those that came meanwhile."""
+        consistency = batch[0]
         waiting: Waiting = {}
         try:
-            self._send_again()
-            if not (waiting := self._take()):
-                return
-            keys = first_keys(waiting)
-            with acting_for(_secret(waiting)):
-                found = self._keys.get_at_once(keys, self._consistency)
-        except Exception as error:  # nobody else would answer these requests
-            for cycle in _all(waiting or self._take()):
-                cycle.fail(error)
-            return
-        if found is not None:
-            _answer(waiting, keys, found)
-        if waiting:
-            self._is_asking = True
-            self._spawn(self._ask(waiting))
-
-    def _send_again(self) -> None:
-        """Answers the requests whose last response is of the present state."""
-        with acting_for(self._filling[-1].secret):
-            index = self._keys.index_now(self._consistency)
-        if index:
-            date = self._date.now()
-            self._filling = [cycle for cycle in self._filling if not cycle.answer_as_of(index, date)]
-
-    async def _ask(self, waiting: Waiting) -> None:
-        """Asks until all are answered, and then for those that came meanwhile."""
-        try:
-            while waiting:
+            while waiting or self._filling[batch]:
+                if not waiting:
+                    waiting, self._filling[batch] = self._filling[batch], {}
                 keys = first_keys(waiting)
                 with acting_for(_secret(waiting)):
-                    found = await self._keys.get(keys, self._consistency)
+                    found = await self._keys.get(keys, consistency)
                 _answer(waiting, keys, found)
-                waiting = waiting or self._take()
+                await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
         except Exception as error:
             # Requests that came meanwhile would meet the same error, after the same time again.
-            for cycle in (*_all(waiting), *_all(self._take())):
-                if isinstance(error, RostraError):
-                    cycle.send_answer(error_answer(error))
-                else:
-                    cycle.fail(error)
-        finally:
-            self._is_asking = False
-
-    def _take(self) -> Waiting:
-        waiting: Waiting = {}
-        for cycle in self._filling:
-            waiting.setdefault(cycle.get.key, []).append(cycle)
-        self._filling = []
-        return waiting
+            for asked in chain(*waiting.values(), *self._filling.pop(batch).values()):
+                asked.cycle.fail(error)
+        else:
+            del self._filling[batch]
 
 
 def _secret(waiting: Waiting) -> str:
     """The token of the last request, because the first one may be gone."""
-    return next(reversed(waiting.values()))[-1].secret
+    return next(reversed(waiting.values()))[-1].request.secret
 
 
 def first_keys(waiting: Waiting) -> list[bytes]:
@@ -211,16 +109,14 @@ def first_keys(waiting: Waiting) -> list[bytes]:
 
 def _answer(waiting: Waiting, keys: Sequence[bytes], found: FoundKeys) -> None:
     """Answers the requests for the keys that were found, and removes them from ``waiting``."""
-    responses: dict[KeyGet, bytes] = {}
     for key, result in zip(keys, found.keys, strict=False):
-        for cycle in waiting.pop(key):
-            if cycle.disconnected:
+        for cycle, get, request in waiting.pop(key):
+            if cycle.is_gone:
                 continue
             try:
-                cycle.answer(result, found.contact, found.as_of, responses)
+                if request.rights.is_current:
+                    cycle.send(get.answer(result, found.contact))
+                else:
+                    cycle.answer_in_task()
             except Exception as error:  # a defect affects only the request that met it, not the others in the batch
                 cycle.fail(error)
-
-
-def _all(waiting: Waiting) -> Iterator[KeyCycle]:
-    return chain.from_iterable(waiting.values())

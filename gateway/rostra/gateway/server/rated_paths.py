@@ -6,7 +6,7 @@ from typing import Final
 
 from rostra.common.rpc.rates import Operation
 from rostra.gateway.http.request import Parameters
-from rostra.gateway.server.app import QUESTIONS
+from rostra.gateway.server.rules import QUESTIONS
 
 FREE: Final = ("/v1/agent/", "/v1/event/list", "/v1/openapi.", "/v1/session/renew/")
 OF_OPERATORS: Final = ("/v1/status/", "/v1/operator/", "/v1/snapshot")

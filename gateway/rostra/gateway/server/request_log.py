@@ -24,12 +24,12 @@ _SECRET_IN_QUERY: Final = re.compile(r"(?i)([?&;](?=[^=&;?]*?(?:token|secret|pas
 class StartedRequest(NamedTuple):
     """A request in progress. ``began`` is a time of ``perf_counter``."""
 
-    method: bytes
+    method: str
     url: bytes
     began: float
 
 
-def started(method: bytes, url: bytes) -> StartedRequest:
+def started(method: str, url: bytes) -> StartedRequest:
     """Records a request that begins now."""
     return StartedRequest(method, url, time.perf_counter())
 
@@ -51,7 +51,7 @@ class RequestLog:
         answered, self._answered = self._answered, []
         FINISHED.write(
             (
-                method.decode("latin-1"),
+                method,
                 without_secrets(url.decode("latin-1")),
                 host_port(*client) if client else "unix",
                 int(head[9:12]),

@@ -22,7 +22,6 @@
 ``back_off``            the delay before the next attempt
 ``first_answer``        one request to several servers, for reads that must not wait for one that hangs
 ``hold_time``           how long a request waits for a leader
-``first_step``          runs a request that does not wait without a task
 ``stream_tasks``        tasks that run beside the generator of a stream
 ``time_slices``         long work that lets other tasks run, and the order of its slices
 ``until_first_ends``    runs the tasks of a stream until the first of them ends

@@ -337,11 +337,11 @@ async def test_a_client_that_never_reads_is_given_up():
     gc.disable()  # what the stream holds must be free at once
     try:
         index = 0
-        while served.flow._writable is None:  # until an event waits for the client
+        while served._writable is None:  # until an event waits for the client
             index += 1
             world.console.show(services(index, *(f"{index}{number:0200}" for number in range(2000))))
             await until(lambda: world.console.waiting == 0)
-            await until(lambda: world.console.waiting == 1 or served.flow._writable is not None)
+            await until(lambda: world.console.waiting == 1 or served._writable is not None)
         for _ in range(2):
             world.role.door.sweep()
         async with asyncio.timeout(5):

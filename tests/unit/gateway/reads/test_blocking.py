@@ -187,7 +187,7 @@ async def test_who_waits_and_goes_leaves_nothing_for_the_garbage_collector(
         for target in ("/v1/catalog/nodes", "/v1/health/service/none", "/v1/health/service/none?stale"):
             index = (await world.get(target)).index
             waiting = await block(world, f"{target}{'&' if '?' in target else '?'}index={index}")
-            (protocol,) = (each for each in gc.get_objects() if isinstance(each, HttpProtocol) and each.connections)
+            (protocol,) = (each for each in gc.get_objects() if isinstance(each, HttpProtocol) and each in world.role.door._connections)
             gone = weakref.ref(protocol)
             tasks = weakref.WeakSet(asyncio.all_tasks())
             del protocol

@@ -55,7 +55,7 @@ async def test_answers_from_the_memo_are_lines_too(world: World, caplog: pytest.
     for target in [target for target in targets for _ in range(2)]:
         connection.writer.write(f"GET {target} HTTP/1.1\r\nHost: test\r\n\r\n".encode())
         await read_responses(connection.reader, 1)
-    assert world.answered_from("memo") == len(targets)
+    assert world.answered_from("memo") == 2 * len(targets) - 1
     await asyncio.sleep(0)
     urls = [record.url for record in caplog.records if record.message == "request finished"]
     assert urls == [target.replace("secret", "<hidden>") for target in targets for _ in range(2)]

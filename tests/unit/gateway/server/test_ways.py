@@ -1,5 +1,5 @@
-"""The ways through the gateway cannot be told apart: the memo, the full parse in the protocol, and the application answer the same bytes,
-however the requests arrive."""
+"""The shortcuts cannot be told from the steps that they shorten: with or without the memo and a task, a request gets the same bytes,
+however it arrives."""
 
 from __future__ import annotations
 
@@ -8,15 +8,17 @@ import random
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+from functools import partial
 
 import pytest
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
-from rostra.gateway.http.answer import KEEPS, KEEPS_OLD, Answer, encode
+from rostra.errors import RostraError
+from rostra.gateway.http.answer import KEEPS, KEEPS_OLD, Answer, encode, error_answer
+from rostra.gateway.http.compression import compressed
 from rostra.gateway.http.heads import CONTINUE
-from rostra.gateway.server.app import Application
+from rostra.gateway.server.door import Door
 
 from ..conftest import World
 
@@ -85,6 +87,7 @@ DIALECTS = [
     Dialect("\r\n{method} {target} HTTP/1.1"),
     Dialect("{method} {target} HTTP/1.0", (("Connection", "Keep-Alive"),), connection=KEEPS_OLD),
     Dialect(headers=(("Connection", "keep-alive"),)),
+    Dialect(headers=(("Accept-Language", "*"), ("Sec-Fetch-Mode", "cors"))),
     Dialect(headers=(("X-Consul-Namespace", "x"),)),
     Dialect(headers=(("X-Consul-Namespace", ""), ("Expect", "100-continue"))),
     Dialect(headers=(("Content-Length", "2"),), body=b"{}"),
@@ -96,10 +99,10 @@ DIALECTS = [
 ]  # fmt: skip
 
 
-async def expected(application: Application, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
-    """What the application answers to a request in that dialect."""
+async def expected(door: Door, dialect: Dialect, method: str, target: str, headers: Sequence[tuple[str, str]]) -> bytes:
+    """What the steps answer to a request in that dialect."""
     body = b"{}" if dialect.body else b""
-    answer = await by_application(application, target, method, (*headers, *dialect.headers), body, dialect.connection)
+    answer = await by_steps(door, target, method, (*headers, *dialect.headers), body, dialect.connection)
     if method == "HEAD":
         answer = answer[: answer.index(b"\r\n\r\n") + 4]
     return dialect.before + answer
@@ -122,37 +125,35 @@ async def read_responses(reader: asyncio.StreamReader, count: int) -> list[bytes
     return responses
 
 
-async def by_application(
-    application: Application,
+async def by_steps(
+    door: Door,
     target: str,
     method: str = "GET",
     headers: Sequence[tuple[str, str]] = (("host", "test"),),
     body: bytes = b"",
     connection: bytes = KEEPS,
 ) -> bytes:
-    """What the ASGI application answers, encoded."""
-    path, _, query = target.partition("?")
-    scope: dict[str, Any] = {
-        "type": "http", "method": method, "raw_path": path.encode(), "path": path, "query_string": query.encode(),
-        "headers": [(name.lower().encode(), value.encode()) for name, value in headers], "client": ("127.0.0.1", 1), "root_path": "",
-    }  # fmt: skip
-    sent: list[Any] = []
-
-    async def receive() -> dict[str, Any]:
-        return {"type": "http.request", "body": body, "more_body": False}
-
-    async def send(message: Any) -> None:
-        sent.append(message)
-
-    await application(scope, receive, send)
-    return DATE.sub(b"", encode(Answer(sent[0]["status"], sent[0]["headers"], sent[1]["body"]), b"now", connection))
+    """What the steps answer without a connection and without any shortcut, encoded."""
+    head = door.router.head(method, target.encode(), {name.lower(): value for name, value in reversed(headers)})
+    door.router.prepared.clear()
+    try:
+        answer = (
+            door.rules.refusal(method, head.path, "127.0.0.1", head.headers, is_tls=False)
+            or await door.router.answer_without_route(head)
+            or await door.guard.act_for(head.route, head.request(body, "127.0.0.1"), partial(door.router.answer, head))
+        )
+    except RostraError as error:
+        answer = error_answer(error)
+    if "accept-encoding" in head.headers:
+        answer = await compressed(answer)
+    return DATE.sub(b"", encode(Answer(answer.status, (*answer.headers, *door.rules.headers), answer.body), b"now", connection))
 
 
 @pytest.mark.parametrize("seed", range(8))
 async def test_every_way_answers_the_same_bytes(world: World, seed: int) -> None:
     fill(world)
     rng = random.Random(seed)
-    application = world.role.door.application
+    door = world.role.door
     connection = await world.connect()
     for _ in range(60):
         target, dialect = random_target(rng), rng.choice([DIALECTS[0], rng.choice(DIALECTS)])
@@ -162,7 +163,7 @@ async def test_every_way_answers_the_same_bytes(world: World, seed: int) -> None
         connection.writer.write(request)
         (again,) = await read_responses(connection.reader, 1)
         assert parsed == again, request
-        assert parsed == await expected(application, dialect, "GET", target, [("Host", "test")]), request
+        assert parsed == await expected(door, dialect, "GET", target, [("Host", "test")]), request
     assert world.answered_from("memo") > 5
     assert world.answered_from("view") > 5
 
@@ -185,7 +186,7 @@ SENDERS = [
 ]
 
 
-async def test_a_write_is_answered_by_the_protocol_as_by_the_application(world: World) -> None:
+async def test_a_write_is_answered_the_same_with_and_without_shortcuts(world: World) -> None:
     fill(world)
     connection = await world.connect()
     for target, body in WRITES:
@@ -194,14 +195,14 @@ async def test_a_write_is_answered_by_the_protocol_as_by_the_application(world: 
                 request = dialect.says("PUT", target, [("Host", "test")])
                 connection.writer.write(request)
                 (answer,) = await read_responses(connection.reader, 1)
-                assert answer == await expected(world.role.door.application, dialect, "PUT", target, [("Host", "test")]), request
+                assert answer == await expected(world.role.door, dialect, "PUT", target, [("Host", "test")]), request
         for more in SENDERS:
             headers = [("Host", "test"), *more]
             lines = "".join(f"{name}: {value}\r\n" for name, value in headers)
             request = f"PUT {target} HTTP/1.1\r\n{lines}Content-Length: {len(body)}\r\n\r\n".encode() + body
             connection.writer.write(request)
             (answer,) = await read_responses(connection.reader, 1)
-            assert answer == await by_application(world.role.door.application, target, "PUT", headers, body), request
+            assert answer == await by_steps(world.role.door, target, "PUT", headers, body), request
             for byte in request:  # torn, and behind another that is under way
                 connection.writer.write(bytes((byte,)))
                 await asyncio.sleep(0)
@@ -282,7 +283,7 @@ async def test_heads_with_a_body_or_an_index_are_not_remembered(world: World) ->
         connection.writer.write(b"GET /v1/catalog/nodes HTTP/1.1\r\nHost: test\r\nContent-Length: 2\r\n\r\n{}")
         connection.writer.write(request_bytes("/v1/catalog/nodes?index=1"))
         await read_responses(connection.reader, 2)
-    assert not world.role.door.memo
+    assert not world.role.door.memo._heads
 
 
 async def test_the_memo_is_bounded(world: World) -> None:
@@ -290,7 +291,7 @@ async def test_the_memo_is_bounded(world: World) -> None:
     for number in range(1100):
         connection.writer.write(request_bytes(f"/v1/catalog/service/s{number}?stale"))
         await read_responses(connection.reader, 1)
-    assert 0 < len(world.role.door.memo) <= 1024
+    assert 0 < len(world.role.door.memo._heads) <= 1024
 
 
 async def test_a_chunk_of_two_requests_is_never_taken_for_one(world: World) -> None:

@@ -1,4 +1,4 @@
-"""Clients of every temper at once, over raw sockets: whatever the others do, each gets byte for byte what the application says.
+"""Clients of every temper at once, over raw sockets: whatever the others do, each gets byte for byte what the plain steps say.
 
 Some send one request at a time, some many at once, some in pieces; some read slowly, with small buffers on both sides; some vanish in the
 middle of a request or of an answer. Requests are random: reads of the catalog on both ways, blocking ones that time out, other methods,
@@ -28,7 +28,7 @@ LENGTH = re.compile(rb"Content-Length: (\d+)\r\n")
 
 @dataclass(frozen=True)
 class Request:
-    """One request, and what the application answers."""
+    """One request, and what the plain steps answer."""
 
     sent: bytes
     answer: bytes
@@ -55,7 +55,7 @@ async def random_request(world: World, rng: random.Random) -> Request:
         target = f"/v1/catalog/services?index={world.hub.state.applied_index}&wait=2ms"
     headers = [("Host", "test")] + ([("Accept-Encoding", "gzip")] if rng.random() < 0.3 else [])
     dialect = rng.choice([DIALECTS[0], rng.choice(DIALECTS)])
-    answer = await expected(world.role.door.application, dialect, method, target, headers)
+    answer = await expected(world.role.door, dialect, method, target, headers)
     return Request(dialect.says(method, target, headers), answer)
 
 

@@ -1,32 +1,25 @@
 """Endpoints whose work is one command, such as ``PUT /v1/kv/{key}``.
 
-Such a request needs no task, which would cost more than the write itself. The commands of one turn of the event loop go to the views
-together (``CommandBatch``). An agent that keeps its log in memory and has no other server commits them within that call; any other tells
-each outcome later.
+Such a request needs no task, which would cost more than the write itself. The outcomes of one turn of the event loop wait for the views
+together (``CommandBatch``).
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-import math
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Final, Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from rostra.common.model.changes import Command
-from rostra.common.rpc.caller import CLIENT
+from rostra.common.rpc.caller import CLIENT, acting_for
 from rostra.common.views.reader import BatchWriter, Outcome, Writer
 from rostra.errors import NoLeader, RostraError
 from rostra.gateway.api.base.remote_datacenters import Datacenters, other_datacenter
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
 
-log = logging.getLogger("rostra.gateway.http")
-
 TRY_AGAIN_S: Final = 1.0
 """If the leader is lost so soon after a write has begun, it begins once more. Later, the hold time would pass twice."""
-PAUSE_S: Final = 1.0
-"""How long no commit within the call is tried after one was not possible."""
 
 CommandT = TypeVar("CommandT", bound=Command)
 
@@ -67,92 +60,58 @@ class CommandEndpoint(Generic[CommandT]):
         return self.answer(request, command, outcome)
 
 
-class Waiting(Protocol):
-    """A request that waits for its command. ``client`` is the address that it came from."""
-
-    @property
-    def client(self) -> str: ...
-
-    def committed(self, command: Command, outcome: Outcome) -> None:
-        """Called when reads of this agent show the write, or when it was refused."""
-        ...
-
-    def not_begun(self) -> None:
-        """Called instead if nothing was done with the command: the request must wait for it in a task."""
-        ...
-
-
-Told: TypeAlias = tuple[Waiting, Command, Outcome]
+Done: TypeAlias = Callable[[Outcome | Exception], None]
+"""Called once: when reads of this agent show the write, or with its error."""
+Told: TypeAlias = tuple[Done, Outcome]
 
 
 class CommandBatch:
-    """Collects the commands of one turn of the event loop, and their outcomes."""
+    """Writes commands, and collects the outcomes of one turn of the event loop."""
 
     def __init__(self, writer: BatchWriter, spawn: Callable[[Coroutine[Any, Any, None]], object]) -> None:
         self._writer = writer
         self._spawn = spawn
-        self._waiting: list[tuple[Waiting, Command]] = []
         self._told: list[Told] = []
-        self._at_once_from = -math.inf
 
-    def join(self, request: Waiting, command: Command) -> None:
-        """Adds a request."""
-        if not self._waiting:
-            asyncio.get_running_loop().call_soon(self.write)
-        self._waiting.append((request, command))
-
-    def write(self) -> None:
-        """Writes what was collected."""
-        waiting, self._waiting = self._waiting, []
-        now = asyncio.get_running_loop().time()
-        if waiting and now >= self._at_once_from:
-            outcomes = self._write_at_once([command for _, command in waiting])
-            if outcomes:
-                for request, command in waiting[len(outcomes) :]:
-                    self.join(request, command)
-                self._answer([(*each, outcome) for each, outcome in zip(waiting, outcomes, strict=False)])
-                return
-            self._at_once_from = now + PAUSE_S
-        for request, command in waiting:
-            self._write_soon(request, command)
-
-    def _write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        try:
-            return self._writer.write_at_once(commands)
-        except Exception:  # nobody else would answer these requests
-            log.exception("writes failed")
-            return [RostraError("internal error")] * len(commands)
-
-    def _write_soon(self, request: Waiting, command: Command) -> None:
+    def write(self, request: Request, command: Command, done: Done) -> None:
+        """Begins the write of an admitted request. It acts for the token of that request, by which the catalog judges it."""
         loop = asyncio.get_running_loop()
         began = loop.time()
 
         def tell(outcome: Outcome) -> None:
             if isinstance(outcome, NoLeader) and loop.time() < began + TRY_AGAIN_S:
-                loop.call_soon(request.not_begun)  # the task tries again while there is time
+                self._spawn(self._write_in_task(request, command, done))  # it tries again while there is time
                 return
             if not self._told:
                 loop.call_soon(self._answer_told)
-            self._told.append((request, command, outcome))
+            self._told.append((done, outcome))
 
         CLIENT.set(request.client)
         try:
-            has_begun = self._writer.write_soon(command, tell)
+            with acting_for(request.secret):
+                has_begun = self._writer.write_soon(command, tell)
         except NoLeader:
             has_begun = False
         except RostraError as error:
-            request.committed(command, error)
+            done(error)
             return
         if not has_begun:
-            request.not_begun()
+            self._spawn(self._write_in_task(request, command, done))
+
+    async def _write_in_task(self, request: Request, command: Command, done: Done) -> None:
+        CLIENT.set(request.client)
+        outcome: Outcome | Exception
+        try:
+            with acting_for(request.secret):
+                outcome = await self._writer.write(command)
+        except Exception as error:  # nobody else would answer the request
+            outcome = error
+        done(outcome)
 
     def _answer_told(self) -> None:
-        told, self._told = self._told, []
-        self._answer(told)
-
-    def _answer(self, told: Sequence[Told]) -> None:
         """Answers the requests as soon as the views show their writes."""
-        index = max([outcome for _, _, outcome in told if isinstance(outcome, int)], default=0)
+        told, self._told = self._told, []
+        index = max([outcome for _, outcome in told if isinstance(outcome, int)], default=0)
         if self._writer.shows(index):
             _answer_now(told)
         else:
@@ -164,5 +123,5 @@ class CommandBatch:
 
 
 def _answer_now(told: Sequence[Told]) -> None:
-    for request, command, outcome in told:
-        request.committed(command, outcome)
+    for done, outcome in told:
+        done(outcome)

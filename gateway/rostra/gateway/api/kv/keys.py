@@ -20,7 +20,6 @@ from rostra.gateway.api.kv import watched
 from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, with_clean_key
 from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
-from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty, render_encoded
 from rostra.gateway.http.request import ReadOptions, Request, check_namespace, check_partition, check_read_parameters, read_options
 from rostra.gateway.reads.key_get import KeyGet
@@ -80,9 +79,8 @@ class KeyEndpoints:
         return read_options(request.parameters, default_wait_s=settings.default_query_time_s, max_wait_s=settings.max_query_time_s)
 
     def _get(self, request: Request, options: ReadOptions) -> KeyGet:
-        gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty, is_raw = is_pretty(request, self._settings), "raw" in request.parameters
-        return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty, gzip=gzip)
+        return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty)
 
 
 def _endpoint(

@@ -1,63 +1,45 @@
-"""Writes without a task: the commands of one turn of the event loop go to the catalog together, and each request has its own answer."""
+"""Writes without a task: each command acts for the token of its request, and each request has its own answer."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import pytest
 
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyOperation, KeyVerb
+from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.views.reader import Outcome
 from rostra.errors import Conflict, NoLeader
 from rostra.gateway.api.base.commands import CommandBatch
+from rostra.gateway.http.request import Request
 
-
-def put(name: str) -> KeyOperation:
-    return KeyOperation(KeyVerb.SET, name.encode(), b"")
-
-
-class Request:
-    """Notes what it is told."""
-
-    client = "10.0.0.1"
-
-    def __init__(self) -> None:
-        self.told: list[Outcome | str] = []
-
-    def committed(self, command: Command, outcome: Outcome) -> None:
-        self.told.append(outcome)
-
-    def not_begun(self) -> None:
-        self.told.append("not begun")
+IN_TASK = 99
+"""The index of a write that waited in a task."""
 
 
 class Writer:
-    """A catalog that commits ``at_once`` commands in a call, or tells outcomes when the test does."""
+    """A catalog that tells outcomes when the test does. ``callers`` has token and client of each attempt."""
 
-    def __init__(self, at_once: int = 0, refusal: Exception | None = None, *, is_near: bool = True) -> None:
-        self.at_once = at_once
+    def __init__(self, refusal: Exception | None = None, *, is_near: bool = True) -> None:
         self.refusal = refusal
         self.is_near = is_near
-        self.calls: list[int] = []
+        self.callers: list[tuple[str, str]] = []
         self.tell: dict[bytes, Callable[[Outcome], None]] = {}
         self.shown = asyncio.Event()
         self.shown.set()
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
-        raise AssertionError("the request does that in its task")
-
-    def write_at_once(self, commands: Sequence[Command]) -> Sequence[Outcome]:
-        self.calls.append(len(commands))
-        if isinstance(self.refusal, ValueError):
-            raise self.refusal
-        return [Conflict("taken") if command == put("taken") else 7 for command in commands[: self.at_once]]
+        self.callers.append((TOKEN.get(), CLIENT.get()))
+        if command.key == b"defect":
+            raise ValueError("a defect")
+        return IN_TASK
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        self.callers.append((TOKEN.get(), CLIENT.get()))
         if self.refusal is not None:
             raise self.refusal
-        assert isinstance(command, KeyOperation)
         self.tell[command.key] = tell
         return self.is_near
 
@@ -67,16 +49,14 @@ class Writer:
     async def show(self, index: int) -> None:
         await self.shown.wait()
 
-    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
-        raise AssertionError("not after a write")
 
-
-def joined(writer: Writer, *names: str) -> list[Request]:
+def written(writer: Writer, *names: str) -> list[list[Outcome | Exception]]:
+    """Writes a key for each name, with that name as token and client. Returns what each request is told."""
     batch = CommandBatch(writer, asyncio.ensure_future)
-    requests = [Request() for _ in names]
-    for request, name in zip(requests, names, strict=True):
-        batch.join(request, put(name))
-    return requests
+    told: list[list[Outcome | Exception]] = [[] for _ in names]
+    for outcomes, name in zip(told, names, strict=True):
+        batch.write(Request(secret=name, client=name), KeyOperation(KeyVerb.SET, name.encode(), b""), outcomes.append)
+    return told
 
 
 async def turns(count: int = 5) -> None:
@@ -84,76 +64,45 @@ async def turns(count: int = 5) -> None:
         await asyncio.sleep(0)
 
 
-async def test_the_commands_of_a_turn_are_written_by_one_call() -> None:
-    writer = Writer(at_once=10)
-    requests = joined(writer, "a", "taken", "b")
-    await turns()
-    assert writer.calls == [3]
-    assert [str(*request.told) for request in requests] == ["7", "taken", "7"]
-
-
-async def test_what_would_take_long_waits_for_further_turns() -> None:
-    writer = Writer(at_once=2)
-    requests = joined(writer, "a", "b", "c", "d", "e")
-    await turns()
-    assert writer.calls == [5, 3, 1]
-    assert all(request.told == [7] for request in requests)
-
-
-async def test_a_catalog_that_has_to_wait_tells_each_outcome_and_is_not_asked_at_once_again_soon() -> None:
-    writer = Writer()
-    batch = CommandBatch(writer, asyncio.ensure_future)
-    for name in ("a", "b"):
-        request = Request()
-        batch.join(request, put(name))
-        await turns()
-        assert request.told == []
-        writer.tell[name.encode()](9)
-        await turns()
-        assert request.told == [9]
-    assert writer.calls == [1]
-
-
-@pytest.mark.parametrize("at_once", [0, 1])
-async def test_no_request_is_answered_before_the_views_show_its_write(at_once: int) -> None:
-    writer = Writer(at_once)
+async def test_each_request_has_its_own_outcome_and_none_before_the_views_show_the_writes() -> None:
+    writer, taken = Writer(), Conflict("taken")
     writer.shown.clear()
-    (request,) = joined(writer, "a")
+    told = written(writer, "a", "b", "c")
+    writer.tell[b"a"](7)
+    writer.tell[b"b"](taken)
     await turns()
-    if not at_once:
-        writer.tell[b"a"](7)
-        await turns()
-    assert request.told == []
+    assert told == [[], [], []]
     writer.shown.set()
     await turns()
-    assert request.told == [7]
+    assert told == [[7], [taken], []]
 
 
 @pytest.mark.parametrize("writer", [Writer(is_near=False), Writer(refusal=NoLeader())])
-async def test_a_request_waits_in_its_task_if_the_catalog_did_nothing(writer: Writer) -> None:
-    (request,) = joined(writer, "a")
+async def test_a_request_waits_in_a_task_if_the_catalog_did_nothing(writer: Writer) -> None:
+    told = written(writer, "a")
     await turns()
-    assert request.told == ["not begun"]
+    assert told == [[IN_TASK]]
 
 
-async def test_a_request_waits_in_its_task_if_the_leader_is_lost_meanwhile() -> None:
+async def test_each_attempt_acts_for_its_own_request_also_if_the_leader_is_lost_meanwhile() -> None:
     writer = Writer()
-    (request,) = joined(writer, "a")
+    told = written(writer, "a", "", "b")
+    callers = [("a", "a"), ("", ""), ("b", "b")]
+    for tell in writer.tell.values():
+        tell(NoLeader())
+    assert writer.callers == callers, "it must not write within the call"
     await turns()
-    writer.tell[b"a"](NoLeader())
-    assert request.told == [], "it must not write within the call"
-    await turns()
-    assert request.told == ["not begun"]
+    assert writer.callers == callers * 2
+    assert told == [[IN_TASK]] * 3
+    assert TOKEN.get() == ""
 
 
 async def test_a_command_that_is_refused_at_once_has_its_error() -> None:
     refusal = Conflict("no")
-    (request,) = joined(Writer(refusal=refusal), "a")
-    await turns()
-    assert request.told == [refusal]
+    assert written(Writer(refusal=refusal), "a") == [[refusal]]
 
 
-async def test_after_a_defect_each_request_has_an_answer() -> None:
-    requests = joined(Writer(refusal=ValueError("a defect")), "a", "b")
+async def test_after_a_defect_the_request_has_an_answer() -> None:
+    (told,) = written(Writer(is_near=False), "defect")
     await turns()
-    assert [str(*request.told) for request in requests] == ["internal error"] * 2
+    assert [type(error) for error in told] == [ValueError]

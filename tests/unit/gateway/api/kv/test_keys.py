@@ -11,7 +11,6 @@ import pytest
 
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.topics import TopicKind
-from rostra.gateway.http.answer import Date
 from rostra.gateway.settings import GatewaySettings, Limits
 
 from ...conftest import Connection, Response, World, until
@@ -279,13 +278,10 @@ async def test_requests_of_one_turn_ask_once(world: World) -> None:
         assert sum(map(len, world.keys.asked)) <= 4, "not once for each request"
 
 
-async def test_a_key_is_looked_up_again_only_after_a_change(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    date = b"Thu, 24 Dec 2026 12:00:00 GMT"
-    monkeypatch.setattr(Date, "now", lambda _: date)  # an answer is kept for a second at most
+async def test_a_repeated_get_shows_a_change_and_the_loss_of_the_leader(world: World) -> None:
     fill(world, "a", "b")
     for _ in range(3):
         assert (await world.get("/v1/kv/a?raw")).text == "a"
-    assert world.keys.asked == [(b"a",)]
     fill(world, "c")
     assert (await world.get("/v1/kv/a?raw")).text == "a"
     world.hub.apply_all([KeyOperation(KeyVerb.SET, b"a", b"new")])
@@ -299,7 +295,7 @@ async def test_a_defect_in_the_catalog_leaves_no_request_without_an_answer(world
     def fail(keys, consistency):
         raise RuntimeError("a defect")
 
-    monkeypatch.setattr(world.keys, "get_at_once", fail)
+    monkeypatch.setattr(world.keys, "get", fail)
     assert (await world.get("/v1/kv/a")).status == 500
 
 

@@ -1,10 +1,11 @@
-"""A write is recognized without the parser only if the parser would read the same."""
+"""A request is recognized without the parser only if the parser would read the same."""
 
 from __future__ import annotations
 
 import pytest
 
-from rostra.gateway.server.known_writes import MAX_HEADS, KnownWrite, KnownWrites
+from rostra.gateway.server.memo import MAX_HEAD_BYTES, MAX_HEADS, Memo
+from rostra.gateway.server.router import Head
 
 HEADERS = b"Host: test\r\nContent-Length: 5"
 BY_NAME = {"host": "test", "content-length": "5"}
@@ -15,15 +16,16 @@ def write(line: bytes = b"PUT /v1/kv/a HTTP/1.1", headers: bytes = HEADERS, body
 
 
 @pytest.fixture
-def known() -> KnownWrites:
-    writes = KnownWrites(100)
+def known() -> Memo:
+    writes = Memo(Head)
     writes.remember(write(), BY_NAME)
     return writes
 
 
-def test_another_write_with_the_same_headers_is_recognized(known: KnownWrites) -> None:
-    assert known.find(write(b"DELETE /v1/kv/b/c?cas=7&x=%20 HTTP/1.1", body=b"\r\n\r\n!")) == KnownWrite(
-        b"DELETE", b"/v1/kv/b/c?cas=7&x=%20", BY_NAME, b"\r\n\r\n!"
+def test_another_write_with_the_same_headers_is_recognized(known: Memo) -> None:
+    assert known.find(write(b"DELETE /v1/kv/b/c?cas=7&x=%20 HTTP/1.1", body=b"\r\n\r\n!")) == (
+        Head("DELETE", b"/v1/kv/b/c?cas=7&x=%20", BY_NAME),
+        b"\r\n\r\n!",
     )
 
 
@@ -43,18 +45,19 @@ def test_another_write_with_the_same_headers_is_recognized(known: KnownWrites) -
         write(b"PUT /v1/kv/a#b HTTP/1.1"),
         write(b"PUT http://test/v1/kv/a HTTP/1.1"),
         write(b"PUT /v1/kv/a HTTP/1.1\nX: y"),
+        write(b"PUT /v1/kv/" + b"a" * MAX_HEAD_BYTES + b" HTTP/1.1"),
         b"PUT ",
         b"PUT /v1/kv/a HTTP/1.1\r\nHost: te",
     ],
 )
-def test_what_is_not_plain_is_parsed(known: KnownWrites, data: bytes) -> None:
+def test_what_is_not_plain_is_parsed(known: Memo, data: bytes) -> None:
     assert known.find(data) is None
 
 
 def test_what_the_parser_must_see_each_time_is_not_remembered() -> None:
-    known = KnownWrites(4)
+    known = Memo(Head)
     for headers, by_name, body in (
-        (HEADERS, BY_NAME, b"value"),  # larger than the limit
+        (b"X: " + b"a" * MAX_HEAD_BYTES, {"x": "a" * MAX_HEAD_BYTES}, b""),
         (b"Content-Length: 1", {"content-length": "1"}, b"a\r\n"),  # the parser ignores an empty line behind the body
         (b"Expect: 100-continue\r\nContent-Length: 1", {"expect": "100-continue", "content-length": "1"}, b"a"),
         (b"Transfer-Encoding: chunked", {"transfer-encoding": "chunked"}, b""),
@@ -64,7 +67,7 @@ def test_what_the_parser_must_see_each_time_is_not_remembered() -> None:
 
 
 def test_the_memo_is_bounded() -> None:
-    known = KnownWrites(100)
+    known = Memo(Head)
     for number in range(MAX_HEADS + 10):
         known.remember(write(headers=b"X: %d" % number, body=b""), {"x": str(number)})
     assert len(known._headers) == 10

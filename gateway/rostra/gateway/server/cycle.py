@@ -1,0 +1,182 @@
+"""The steps of every request after its head is parsed: rules, token, route, answer.
+
+A task can answer every request (``_answer``). But a task costs more than the most frequent requests themselves. So if the rights of the
+token are known, and the route gives a catalog read, the get of a key or a single command, the request waits without one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.common.model.changes import Command
+from rostra.common.rpc.time_slices import may_begin_request
+from rostra.common.views.reader import Outcome
+from rostra.gateway.api.base.route import Route
+from rostra.gateway.http.answer import Answer, StreamedAnswer
+from rostra.gateway.http.request import Request
+from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.server.reply import ClientGone, Connection, Reply
+from rostra.gateway.server.request_log import StartedRequest
+from rostra.gateway.server.router import Head
+from rostra.gateway.server.view_reads import ViewRead
+
+STREAM_BUFFER_BYTES: Final = 256 * 1024
+"""Buffered bytes of a streamed body at which reading from the client pauses."""
+
+
+class Cycle(Reply):
+    """One request and its answer. A request with a ``ready`` answer takes no steps."""
+
+    __slots__ = (
+        "_arrived",
+        "_body",
+        "_is_whole",
+        "_view_read",
+        "awaits_continue",
+        "is_from_memo",
+        "is_started",
+        "logged",
+        "ready",
+        "streams_body",
+        "way",
+    )
+
+    def __init__(self, protocol: Connection, head: Head, connection: bytes, *, is_old: bool = False, ready: Answer | None = None) -> None:
+        super().__init__(protocol, head, connection, is_old=is_old)
+        self.ready = ready
+        self.streams_body = head.route is not None and head.route.streams_body
+        self.awaits_continue = False
+        self.is_from_memo = False
+        self.is_started = False
+        self.logged: StartedRequest | None = None
+        self.way = "route"
+        """What answers: ``view``, ``catalog`` or ``route``."""
+        self._body = bytearray()
+        self._is_whole = False
+        self._arrived: asyncio.Event | None = None
+        self._view_read: ViewRead | None = None
+
+    # The body
+
+    def take(self, part: bytes, *, is_last: bool = False) -> None:
+        """Takes a part of the body. Drops it if the request is answered already."""
+        if not self.has_begun:
+            self._body += part
+        self._is_whole = is_last
+        if self._arrived is not None:
+            self._arrived.set()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether the handler must read the body before more of it is received."""
+        return self.streams_body and len(self._body) > STREAM_BUFFER_BYTES
+
+    async def _parts(self) -> AsyncIterator[bytes]:
+        arrived = self._arrived = asyncio.Event()
+        while not self.is_gone:
+            if self._body:
+                part, self._body = bytes(self._body), bytearray()
+                self._protocol.adjust_reading()
+                yield part
+            elif self._is_whole:
+                return
+            else:
+                arrived.clear()
+                await arrived.wait()
+        raise ClientGone
+
+    # The steps
+
+    def start(self) -> None:
+        """Called when it is the turn of this request, and again when its body is complete. Takes the steps once they can begin. No
+        GET needs its body."""
+        head, protocol = self.head, self._protocol
+        if self.is_started or not (self._is_whole or self.streams_body or head.method == "GET" or self.ready is not None):
+            return
+        self.is_started = True
+        try:
+            ready = self.ready or self.door.rules.refusal(head.method, head.path, protocol.peer, head.headers, is_tls=protocol.is_tls)
+            if ready is not None:
+                self.send(ready)
+            elif head.route is None or not self._begin_without_task(head.route):
+                self.answer_in_task()
+        except Exception as error:
+            self.fail(error)
+
+    def _begin_without_task(self, route: Route) -> bool:
+        if route.read is None and route.command is None:
+            return False
+        door = self.door
+        request = door.guard.admit_now(route, self._request())
+        if request is None:
+            return False
+        if route.command is not None:
+            command = route.command.prepare(request) if not route.is_long(request.body) or may_begin_request() else None
+            if command is not None:
+                door.commands.write(request, command, partial(self._committed, request, command))
+            return command is not None
+        read = door.router.prepare(self.head, request)
+        if isinstance(read, KeyGet):
+            self.way = "catalog"
+            door.key_gets.join(self, read, request)
+        elif read is not None:
+            self.way = "view"
+            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task)
+            self._view_read.start()
+        return read is not None
+
+    def _committed(self, request: Request, command: Command, outcome: Outcome | Exception) -> None:
+        assert self.head.route is not None
+        assert self.head.route.command is not None
+        try:
+            if not isinstance(outcome, Outcome):
+                raise outcome
+            self.send(self.head.route.command.answer(request, command, outcome))
+        except Exception as error:
+            self.fail(error)
+
+    def answer_in_task(self, *, may_block: bool = True) -> None:
+        """Takes the steps after the rules in a task. Also for a read that could not be answered without one."""
+        self.send_later(partial(self._answer, may_block=may_block))
+
+    async def _answer(self, *, may_block: bool) -> Answer | StreamedAnswer:
+        door, head = self.door, self.head
+        if (answer := await door.router.answer_without_route(head)) is not None:
+            return answer
+        assert head.route is not None
+        return await door.guard.act_for(head.route, self._request(), partial(door.router.answer, head, may_block=may_block))
+
+    def _request(self) -> Request:
+        if self.streams_body:
+            return replace(self.head.request(b"", self._protocol.peer), stream=self._parts())
+        return self.head.request(bytes(self._body), self._protocol.peer)
+
+    # The end
+
+    @property
+    def is_read(self) -> bool:
+        """Whether the route gave a catalog read or the get of a key."""
+        return self.way != "route"
+
+    @property
+    def has_no_end(self) -> bool:
+        """Whether the request is parked or has a streamed answer."""
+        return self.is_stream or (self._view_read is not None and self._view_read.is_parked)
+
+    def cancel(self) -> None:
+        super().cancel()
+        if self._view_read is not None:
+            self._view_read.leave()
+        if self._arrived is not None:
+            self._arrived.set()
+        self.release()
+
+    def release(self) -> None:
+        """Called at the end. Drops the rest of the body, and breaks a reference cycle, so that nothing waits for the garbage collector."""
+        self._body.clear()
+        self._view_read = None

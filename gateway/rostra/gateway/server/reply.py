@@ -1,0 +1,149 @@
+"""Sends the answer to one request: whole, or as a stream that is as fast as the client reads."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from typing import Protocol
+
+from rostra.errors import RostraError
+from rostra.gateway.http.answer import CHUNKED, CLOSES, UNTIL_CLOSED, Answer, StreamedAnswer, encode_head, error_answer, length_header
+from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
+from rostra.gateway.server.door import Door
+from rostra.gateway.server.request_log import without_secrets
+from rostra.gateway.server.router import Head
+
+log = logging.getLogger("rostra.gateway.http")
+
+
+class Connection(Protocol):
+    """The part of a connection that its requests use. ``peer`` is the address of the client; empty for a unix socket."""
+
+    door: Door
+    peer: str
+    is_tls: bool
+
+    def write(self, data: bytes) -> None: ...
+
+    async def drain(self) -> None: ...
+
+    def adjust_reading(self) -> None: ...
+
+    def on_answered(self, start: bytes) -> None: ...
+
+    def close(self) -> None: ...
+
+
+class ClientGone(Exception):
+    """The connection ended while a handler read the body."""
+
+
+class Reply:
+    """The answer to the request with ``head``. ``connection`` is its ``Connection`` header."""
+
+    __slots__ = ("_is_old", "_protocol", "_task", "connection", "door", "has_begun", "head", "is_gone", "is_stream")
+
+    def __init__(self, protocol: Connection, head: Head, connection: bytes, *, is_old: bool = False) -> None:
+        """``is_old``: the client speaks HTTP/1.0."""
+        self.door = protocol.door
+        self.head = head
+        self.connection = connection
+        self.has_begun = False
+        self.is_stream = False
+        """Whether the answer is being sent in parts, so that it may have no end."""
+        self.is_gone = False
+        self._protocol = protocol
+        self._is_old = is_old
+        self._task: asyncio.Task[None] | None = None
+
+    def cancel(self) -> None:
+        """The client is gone. A read is cancelled; a write that has begun runs to its end."""
+        self.is_gone = True
+        task, self._task = self._task, None  # breaks a reference cycle: a cancelled task holds its frames, which hold this object
+        if task is not None and (self.head.method == "GET" or self.is_stream):
+            task.cancel()
+
+    def send_later(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
+        """Sends the answer that a task makes."""
+        self._task = self.door.spawn(self._send_made(make))
+
+    async def _send_made(self, make: Callable[[], Awaitable[Answer | StreamedAnswer]]) -> None:
+        try:
+            answer = await make()
+            if isinstance(answer, StreamedAnswer):
+                await self._stream(answer)
+            else:
+                self.send(answer)
+        except ClientGone:
+            pass
+        except Exception as error:
+            self.fail(error)
+
+    def fail(self, error: Exception) -> None:
+        """Answers with a ``RostraError``; any other exception is logged and becomes 500. If the answer has begun, the connection ends
+        instead: an incomplete answer must not look complete."""
+        if not isinstance(error, RostraError):
+            log.error("request failed", exc_info=error, extra={"method": self.head.method, "path": without_secrets(self.head.path)})
+            error = RostraError("internal error")
+        if self.has_begun:
+            self._protocol.close()
+        else:
+            self.send(error_answer(error))
+
+    def send(self, answer: Answer) -> None:
+        """Sends a whole answer, compressed if the client accepts that."""
+        if is_worth_it(answer.headers, answer.body) and accepts_gzip(self.head.headers.get("accept-encoding", "")):
+            if len(answer.body) >= LARGE_BYTES:
+                self.send_later(lambda: compressed(answer))
+                return
+            answer = compressed_now(answer)
+        headers = (*answer.headers, *self.door.rules.headers)
+        start = encode_head(answer.status, headers, self.door.date.now(), length_header(len(answer.body)), self.connection)
+        if self.head.method == "HEAD":  # its answer has the length of the body, but not the body
+            self.write(start)
+        elif len(answer.body) < LARGE_BYTES:
+            self.write(start + answer.body)
+        else:
+            self.write(start, answer.body)
+
+    def write(self, encoded: bytes, large_body: bytes = b"") -> None:
+        """Sends a whole response, unless the client is gone. A large body comes separately, because a copy would take long."""
+        if self.is_gone:
+            return
+        self.has_begun = True
+        self._protocol.write(encoded)
+        if large_body:
+            self._protocol.write(large_body)
+        self._protocol.on_answered(encoded)
+
+    async def _stream(self, answer: StreamedAnswer) -> None:
+        try:
+            if self.is_gone:
+                return
+            if self._is_old:
+                self.connection = CLOSES
+            framing = UNTIL_CLOSED if self._is_old else CHUNKED
+            start = encode_head(200, (*answer.headers, *self.door.rules.headers), self.door.date.now(), framing, self.connection)
+            self.has_begun = self.is_stream = True
+            self._protocol.write(start)
+            if self.head.method != "HEAD":
+                await self._send_chunks(answer)
+        finally:
+            if isinstance(answer.chunks, AsyncGenerator):
+                await answer.chunks.aclose()  # else what it holds is free only after the next garbage collection
+        self._protocol.on_answered(start)
+
+    async def _send_chunks(self, answer: StreamedAnswer) -> None:
+        protocol = self._protocol
+        try:
+            async for chunk in answer.chunks:
+                if chunk:  # an empty chunk would end the body
+                    protocol.write(chunk if self._is_old else b"%x\r\n%b\r\n" % (len(chunk), chunk))
+                    await protocol.drain()
+        except RostraError as error:
+            log.info("stream ended", extra={"error": str(error)})
+            if answer.has_end:
+                raise
+        if not self._is_old:
+            protocol.write(b"0\r\n\r\n")

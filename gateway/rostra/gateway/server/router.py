@@ -1,0 +1,144 @@
+"""Finds the route of a request and runs it. Also answers the paths that have none: the console, redirects and errors."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+from urllib.parse import quote
+
+from msgspec import Struct
+
+from rostra.common.rpc.time_slices import begin_request
+from rostra.gateway.api.base.route import Route, Table, allow
+from rostra.gateway.console.pages import Console
+from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
+from rostra.gateway.http.heads import split_target
+from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
+from rostra.gateway.reads.key_get import KeyGet
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.server.guard import Guard
+from rostra.gateway.server.rules import READING_METHODS, Rules
+from rostra.gateway.server.unserved import unserved_answer
+from rostra.gateway.settings import GatewaySettings
+
+KEYS: Final = b"/v1/kv/"
+MAX_PREPARED: Final = 1024
+"""A full table of prepared reads is emptied."""
+READ_HEADERS: Final = ("accept-encoding", "x-consul-namespace", "x-consul-partition")
+"""All headers that ``Route.read`` may look at."""
+
+
+class Head(Struct, frozen=True):
+    """A parsed head, and the route that it names. It depends only on the bytes of the head, so requests can share it. ``url`` is the target
+    as the client wrote it; the other fields are those of ``Request``."""
+
+    method: str = ""
+    url: bytes = b""
+    headers: Mapping[str, str] = {}
+    raw_path: bytes = b""
+    path: str = ""
+    query: bytes = b""
+    parameters: Parameters | None = None
+    """None if the query is invalid. Only a route refuses that."""
+    route: Route | None = None
+    tail: str = ""
+
+    def request(self, body: bytes, client: str) -> Request:
+        """The request with this head. Raises 400 if the query is invalid."""
+        parameters = Parameters(self.query.decode("latin-1")) if self.parameters is None else self.parameters
+        return Request(self.method, self.path, self.tail, parameters, self.headers, body, client, self.raw_path)
+
+
+class Router:
+    """The routes of one door."""
+
+    def __init__(self, table: Table, reads: Reads, rules: Rules, guard: Guard, settings: GatewaySettings) -> None:
+        self.prepared: dict[tuple[object, ...], Read | KeyGet] = {}
+        self._table = table
+        self._reads = reads
+        self._rules = rules
+        self._guard = guard
+        self._console = Console(settings, rules.pages, self._ask, has_acl=guard.is_on)
+
+    def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
+        """Takes the target apart, and finds its route. Raises ``Refused`` for an invalid target."""
+        raw_path, query = split_target(url)
+        path = decode_path(raw_path)
+        prefix, methods = self._table.find(path) or ("", {})
+        route = None if is_redirected(raw_path) else methods.get(method)
+        try:
+            parameters = Parameters(query.decode("latin-1")) if query else NO_PARAMETERS
+        except HttpError:
+            parameters = None
+        return Head(method, url, headers, raw_path, path, query, parameters, route, path[len(prefix) :])
+
+    def prepare(self, head: Head, request: Request) -> Read | KeyGet | None:
+        """The read of an admitted request; None if it needs the handler of its route. Equal requests with the same rights share it."""
+        if head.route is None or head.route.read is None:
+            return None
+        place = (head.url, request.rights, *map(head.headers.get, READ_HEADERS))
+        read = self.prepared.get(place)
+        if read is None and (read := head.route.read(request)) is not None:
+            if len(self.prepared) >= MAX_PREPARED:
+                self.prepared.clear()
+            self.prepared[place] = read
+        return read
+
+    async def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Answer | StreamedAnswer:
+        """The answer of the route to an admitted request. Raises ``RostraError``."""
+        assert head.route is not None
+        assert head.route.handle is not None
+        if head.route.is_long(request.body):
+            await begin_request()
+        read = self.prepare(head, request)
+        return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
+
+    async def answer_without_route(self, head: Head) -> Answer | StreamedAnswer | None:
+        """The answer that needs neither a token nor a route. None if the route of the head must answer."""
+        page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
+        if page is not None or head.route is not None:
+            return page
+        if is_redirected(head.raw_path):
+            return _to_clean_path(head)
+        found = self._table.find(head.path)
+        if found is None:
+            lacks_slash = head.path + "/" in self._table.by_path
+            return unserved_answer(head.path) or (_moved(head, quote(head.path) + "/") if lacks_slash else Answer(404))
+        allowed = (b"Allow", allow(found[1]))
+        if head.method == "OPTIONS":
+            return Answer(200, (allowed, VARY))
+        return text_answer(405, f"method {head.method} not allowed", (allowed,))
+
+    async def _ask(self, path: str, query: str) -> Answer | StreamedAnswer | None:
+        """The answer to a GET without a token. None if the path is not served. Raises ``RostraError``."""
+        head = self.head("GET", f"{path}?{query}".encode("latin-1"), {})
+        if head.route is None or self._rules.is_blocked(path):
+            return None
+        return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.answer, head))
+
+
+def is_redirected(raw_path: bytes) -> bool:
+    """Whether the path is not clean. Behind ``/v1/kv/`` everything is the name of a key, even ``//`` and ``..``."""
+    return not raw_path.startswith(KEYS) and clean_path(raw_path) != raw_path
+
+
+def _to_clean_path(head: Head) -> Answer:
+    """Redirects a path with empty or dotted segments to the clean one, as Consul's server does. A write of a key is refused instead: some
+    clients follow a redirect without the body, and would write an empty value."""
+    clean = clean_path(head.raw_path)
+    if clean.startswith(KEYS) and head.method not in READING_METHODS:
+        return text_answer(400, f"The path must begin with {KEYS.decode()}")
+    return _moved(head, quote(clean, safe="/:@!$&'()*+,;=~-._%"))
+
+
+def _moved(head: Head, path: str) -> Answer:
+    """A redirect to ``path``, which is escaped. Only the answer to a GET has a text, as in Consul."""
+    location = path + (f"?{head.query.decode('latin-1')}" if head.query else "")
+    where: Header = (b"Location", location.encode("latin-1", "replace"))
+    if head.method != "GET":
+        return Answer(301, (where,))
+    text = location.replace("&", "&amp;").replace('"', "&#34;").replace("'", "&#39;").replace("<", "&lt;").replace(">", "&gt;")
+    body = f'<a href="{text}">Moved Permanently</a>.\n\n'.encode()
+    return Answer(301, ((b"Content-Type", b"text/html; charset=utf-8"), where), body)

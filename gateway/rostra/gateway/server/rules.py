@@ -1,0 +1,51 @@
+"""Checks of every request that come before its token, and the headers of every answer."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Mapping
+from typing import Final
+
+from rostra.gateway.api.agent import dns_over_https
+from rostra.gateway.http.answer import ACL_POLICY, TEXT, VARY, Answer, Header, text_answer
+from rostra.gateway.http.browsers import WebPages
+from rostra.gateway.settings import GatewaySettings
+
+READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+QUESTIONS: Final = ("/v1/acl/explain", "/v1/internal/acl/authorize", "/v1/acl/templated-policy/preview/")
+"""Prefixes of the paths that answer a question in the body and change nothing."""
+
+
+class Rules:
+    """The rules of one door. ``headers`` are added to each answer."""
+
+    def __init__(self, settings: GatewaySettings) -> None:
+        configured = ((name.encode("latin-1"), value.encode("latin-1")) for name, value in settings.response_headers.items())
+        self.headers: tuple[Header, ...] = ((ACL_POLICY, settings.acl_default_policy.encode()), *configured)
+        self._blocked = tuple(settings.block_endpoints)
+        self._writers = tuple(ipaddress.ip_network(network) for network in settings.allow_write_http_from)
+        self.pages = WebPages(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
+
+    def refusal(self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool) -> Answer | None:
+        """403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make; else None.
+        DNS over HTTPS is exempt from the last two, because browsers send these requests themselves."""
+        if self.is_blocked(path):
+            return text_answer(403, "Endpoint is blocked by agent configuration")
+        if path == dns_over_https.PATH:
+            return None
+        writes = method not in READING_METHODS
+        if writes and self._writers and not self._may_write(client):
+            return Answer(403, (TEXT, VARY))
+        reason = self.pages.refusal(headers, writes=writes and not path.startswith(QUESTIONS), is_tls=is_tls)
+        return text_answer(403, reason) if reason else None
+
+    def is_blocked(self, path: str) -> bool:
+        """Whether a path prefix in ``http_config.block_endpoints`` covers the path."""
+        return path.startswith(self._blocked)
+
+    def _may_write(self, client: str) -> bool:
+        try:
+            address = ipaddress.ip_address(client)
+        except ValueError:
+            return not client  # a unix socket: its permissions control the access
+        return any(address in network for network in self._writers)

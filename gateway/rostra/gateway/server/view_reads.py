@@ -1,0 +1,147 @@
+"""A catalog read that is answered without a task: at once, when a barrier is reached, or when its answer changes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.views.barriers import Barrier
+from rostra.common.views.callers import EVERYBODY, Rights
+from rostra.common.views.reader import Reading
+from rostra.errors import RostraError
+from rostra.gateway.http.answer import KEEPS
+from rostra.gateway.reads.parking import Parked
+from rostra.gateway.reads.read import Read
+from rostra.gateway.reads.slices import can_park, has_turn, is_quick
+from rostra.gateway.server.reply import Reply
+
+
+class ViewRead:
+    """``read`` was prepared for ``rights``. If these change, or the read is slow, ``answer_in_task`` takes the request over."""
+
+    __slots__ = ("_answer_in_task", "_forget", "_may_block", "_parked", "_read", "_reply", "_rights")
+
+    def __init__(self, reply: Reply, read: Read, rights: Rights, answer_in_task: Callable[..., None]) -> None:
+        self._reply = reply
+        self._read = read
+        self._rights = rights
+        self._answer_in_task = answer_in_task
+        self._forget: Callable[[], None] | None = None
+        self._parked: Parked | None = None
+        self._may_block = read.options.index > 0
+
+    def start(self) -> None:
+        read, door = self._read, self._reply.door
+        if read.near:
+            self._answer_in_task(may_block=self._may_block)
+        elif read.consistency is not Consistency.STALE:
+            door.batches[read.consistency].join(self)
+        elif self.shared_read is not None and (encoded := door.cached_response(read)):
+            self.write(encoded)
+        else:
+            self.answer_from_views(None)
+
+    def leave(self) -> None:
+        """Ends the parking without an answer."""
+        parked, self._parked = self._parked, None  # breaks a reference cycle, so that neither waits for the garbage collector
+        if parked is not None:
+            parked.leave()
+        self._forget_rights()
+
+    def _forget_rights(self) -> None:
+        if self._forget is not None:
+            self._forget()
+            self._forget = None
+
+    @property
+    def is_parked(self) -> bool:
+        """Whether the request waits for its answer to change."""
+        return self._parked is not None
+
+    @property
+    def shared_read(self) -> Read | None:
+        """The read, if all requests for it get the same bytes; else None."""
+        return self._read if self._reply.connection is KEEPS and not self._may_block and self._rights.is_current else None
+
+    def write(self, encoded: bytes) -> None:
+        self._reply.write(encoded)
+
+    def fail(self, error: Exception) -> None:
+        if isinstance(error, RostraError):
+            self._reply.send(self._reply.door.reads.failed_answer(error))
+        else:
+            self._reply.fail(error)
+
+    def await_barrier(self) -> None:
+        """Waits for the barrier that all reads share, because there is none at once."""
+        if self._reply.is_gone:
+            return
+        try:
+            self._reply.door.reads.reader.barrier(self._read.consistency).add_done_callback(self._reached)
+        except RostraError as error:
+            self.fail(error)
+
+    def _reached(self, future: asyncio.Future[Barrier]) -> None:
+        if self._reply.is_gone:
+            return
+        if future.cancelled():
+            self._answer_in_task(may_block=self._may_block)
+        elif isinstance(error := future.exception(), Exception):
+            self.fail(error)
+        else:
+            self.answer_from_views(future.result())
+
+    def answer_from_views(self, barrier: Barrier | None) -> None:
+        """Answers from the views, parks the request until its answer changes, or leaves it to a task."""
+        if self._reply.is_gone:
+            return
+        read = self._read
+        try:
+            reading = self._reply.door.reads.reader.peek(read.topics, barrier) if self._rights.is_current else None
+        except RostraError as error:  # too many topics are subscribed
+            self.fail(error)
+            return
+        can_go_on = can_park if self._may_block else has_turn  # a blocking query waits for no turn: it would stay a task, and not be parked
+        if reading is None or not is_quick(read, reading.views) or not can_go_on(read, reading.views):
+            self._answer_in_task(may_block=self._may_block)
+        elif self._may_block and not read.results.refresh(reading.views).is_due(read.options.index):
+            self._park()
+        else:
+            self._send(reading, {})
+
+    def _park(self) -> None:
+        try:
+            self._parked = self._reply.door.parking.park(self._read, self._due)
+        except RostraError as error:
+            self._reply.fail(error)
+            return
+        if self._rights is not EVERYBODY:
+            self._forget = self._rights.listen(self._rights_changed)
+
+    def _rights_changed(self) -> None:
+        """Answers a parked request with what the token may see now, or with an error."""
+        self.leave()
+        self._answer_in_task(may_block=False)
+
+    def _due(self, reading: Reading | None, answers: dict[Read, bytes]) -> None:
+        """Ends the parking: the answer changed, or, without a reading, the time is up. Then the read starts once more."""
+        self._parked, self._may_block = None, False
+        self._forget_rights()
+        if reading is None:
+            self.start()
+        elif self._reply.connection is KEEPS and (known := answers.get(self._read)):
+            self.write(known)
+        else:
+            self._send(reading, answers)
+
+    def _send(self, reading: Reading, answers: dict[Read, bytes]) -> None:
+        read, reply, door = self._read, self._reply, self._reply.door
+        if not door.reads.can_render_at_once(read, reading):
+            reply.send_later(partial(door.reads.render_in_slices, read, reading))
+        elif reply.connection is KEEPS:
+            encoded = answers[read] = door.reads.encoded_response(read, reading, door.date.now(), door.rules.headers)
+            reply.write(encoded)
+        else:
+            reply.send(door.reads.render(read, reading))
