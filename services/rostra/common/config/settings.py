@@ -281,7 +281,6 @@ class Http(Group, frozen=True):
     write_buffer_bytes: int
     max_blocked_queries: int
     max_answer_bytes: int
-    busy_poll_s: float
 
 
 class Console(Group, frozen=True):
