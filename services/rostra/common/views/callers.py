@@ -146,8 +146,6 @@ class Callers:
         self.is_on = down_policy is not None
         self.refusal = ""
         """Why every token of the catalog is refused; empty if they are not."""
-        self.on_switch: Callable[[], None] = lambda: None
-        """Called when ``is_on`` has changed. ``EVERYBODY`` never ends, so answers that were prepared for it must be dropped then."""
         self._views = views
         self._down_policy = down_policy
         self._report = report
@@ -168,7 +166,6 @@ class Callers:
         if is_on != self.is_on:
             self.is_on = is_on
             self.forget_all()
-            self.on_switch()
 
     def set_recovery(self, secret: str, node: str) -> None:
         """Makes ``secret`` the recovery token for the agent of ``node``; empty: there is none. It works without a server. If another token
