@@ -170,15 +170,14 @@ class SmallHub:
         return self.apply(command)
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
-        """Without a leader and after a failure, nothing is done."""
         if self.told is not None:
             self.told.append(tell)
-        elif self.failure is None and self.leader:
+        elif self.failure is not None or not self.leader:
+            return False
+        else:
             check_command(command)
             self.commands.append(command)
             tell(self.apply(command))
-        else:
-            return False
         return True
 
     def shows(self, index: int) -> bool:

@@ -100,7 +100,10 @@ class Cycle(Reply):
             return
         self.is_started = True
         try:
-            ready = self.ready or self.door.rules.refusal(head.method, head.path, protocol.peer, head.headers, is_tls=protocol.is_tls)
+            is_question = head.route is not None and head.route.is_question
+            ready = self.ready or self.door.rules.refusal(
+                head.method, head.path, protocol.peer, head.headers, is_tls=protocol.is_tls, is_question=is_question
+            )
             if ready is not None:
                 self.send(ready)
             elif head.route is None or not self._begin_without_task(head.route):

@@ -6,7 +6,7 @@ Rights on names that only the body or a record has are decided where the record 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
@@ -14,12 +14,10 @@ from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.views.callers import EVERYBODY, Callers, Rights
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.request_rights import RIGHTS, On, Right, row_variant
+from rostra.gateway.api.base.rights import On, Right
+from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.request_token import request_token
-
-if TYPE_CHECKING:
-    from rostra.gateway.api.base.route import Route
 
 T = TypeVar("T")
 
@@ -63,7 +61,7 @@ class Guard:
         secret = self.secret_of(request)
         if not secret and not self.is_on:
             return request
-        needed = _needed(route, request)
+        needed = route.rights_for(request)
         callers = self._callers_for(route, request) if needed else None
         rights = EVERYBODY if callers is None else callers.rights_now(secret)
         return None if rights is None else self._admit(request, needed, secret, rights)
@@ -74,7 +72,7 @@ class Guard:
         secret = self.secret_of(request)
         TOKEN.set(secret)
         CLIENT.set("" if route.method == "GET" else request.client)
-        needed = _needed(route, request) if secret or self.is_on else ()
+        needed = route.rights_for(request) if secret or self.is_on else ()
         callers = self._callers_for(route, request) if needed else None
 
         async def attempt(rights: Rights) -> T:
@@ -107,8 +105,3 @@ class Guard:
                 name = {On.PATH: request.tail, On.AGENT: self._node}.get(right.on, "")
                 rights.caller.require(right.resource, right.level, name)
         return request.acting(secret, rights)
-
-
-def _needed(route: Route, request: Request) -> Sequence[Right]:
-    exact = RIGHTS.get(f"{route.method} {request.path}")  # a path like /v1/acl/token/self has a row, but no route of its own
-    return RIGHTS[row_variant(f"{route.method} {route.path}", request.parameters)] if exact is None else exact

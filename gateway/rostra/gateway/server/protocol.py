@@ -15,11 +15,10 @@ import httptools
 from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import CLOSES, KEEPS, KEEPS_OLD, Answer, error_answer, text_answer
-from rostra.gateway.http.body_limits import BodyLimit, limit_for
+from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head
 from rostra.gateway.server.cycle import Cycle
 from rostra.gateway.server.door import Door
-from rostra.gateway.server.rated_paths import operation_of
 from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head
 
@@ -289,15 +288,13 @@ class HttpProtocol(asyncio.Protocol):
     def _open(self, head: Head, connection: bytes, *, is_old: bool = False, waits: bool = False) -> Cycle:
         """The cycle of a head, after the checks that need no body. Raises ``Refused`` if the body will be too long. ``waits``: the client
         sends the body only after ``100 Continue``."""
-        door, cycle = self.door, Cycle(self, head, connection, is_old=is_old)
-        limit = (
-            None if cycle.streams_body else limit_for(head.path, door.limits) if head.method == "PUT" else BodyLimit(door.limits.body_bytes)
-        )
+        door, route, cycle = self.door, head.route, Cycle(self, head, connection, is_old=is_old)
+        limit = BodyLimit(door.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(door.limits)
         self._body_limit, length = limit, int(head.headers.get("content-length", "0"))
         if limit is not None and length > limit.max_bytes:
             raise limit.refusal(length)
         try:
-            if door.rates.is_on and (operation := operation_of(head.method.encode(), head.path, head.query)) is not None:
+            if door.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
                 door.rates.admit(operation, of_own_client=True)
             cycle.awaits_continue = waits
         except RostraError as error:  # above a rate limit, or the query is invalid

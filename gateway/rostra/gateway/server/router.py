@@ -89,7 +89,6 @@ class Router:
     async def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Answer | StreamedAnswer:
         """The answer of the route to an admitted request. Raises ``RostraError``."""
         assert head.route is not None
-        assert head.route.handle is not None
         if head.route.is_long(request.body):
             await begin_request()
         read = self.prepare(head, request)

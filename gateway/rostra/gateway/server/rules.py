@@ -12,8 +12,6 @@ from rostra.gateway.http.browsers import WebPages
 from rostra.gateway.settings import GatewaySettings
 
 READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
-QUESTIONS: Final = ("/v1/acl/explain", "/v1/internal/acl/authorize", "/v1/acl/templated-policy/preview/")
-"""Prefixes of the paths that answer a question in the body and change nothing."""
 
 
 class Rules:
@@ -26,9 +24,12 @@ class Rules:
         self._writers = tuple(ipaddress.ip_network(network) for network in settings.allow_write_http_from)
         self.pages = WebPages(settings.web_origins, (settings.node_name,), settings.domains, read_only=settings.console.read_only)
 
-    def refusal(self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool) -> Answer | None:
+    def refusal(
+        self, method: str, path: str, client: str, headers: Mapping[str, str], *, is_tls: bool, is_question: bool = False
+    ) -> Answer | None:
         """403 for a blocked endpoint, a write from an address that may not write, or a request that a web page may not make; else None.
-        DNS over HTTPS is exempt from the last two, because browsers send these requests themselves."""
+        DNS over HTTPS is exempt from the last two, because browsers send these requests themselves. Web pages may ask a question as
+        they may read."""
         if self.is_blocked(path):
             return text_answer(403, "Endpoint is blocked by agent configuration")
         if path == dns_over_https.PATH:
@@ -36,7 +37,7 @@ class Rules:
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
             return Answer(403, (TEXT, VARY))
-        reason = self.pages.refusal(headers, writes=writes and not path.startswith(QUESTIONS), is_tls=is_tls)
+        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls)
         return text_answer(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:
