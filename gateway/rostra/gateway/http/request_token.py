@@ -16,7 +16,7 @@ def request_token(request: Request) -> str:
     """The secret in ``?token=``, else in ``X-Consul-Token``, else in ``Authorization: Bearer``; empty if there is none. Other schemes of
     authorization are ignored, because they can belong to a proxy."""
     text = _sent(request)
-    return text if is_secret(text) else NO_SUCH_TOKEN
+    return text if not text or is_secret(text) else NO_SUCH_TOKEN
 
 
 def _sent(request: Request) -> str:

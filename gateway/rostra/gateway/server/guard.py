@@ -54,7 +54,7 @@ class Guard:
     def secret_of(self, request: Request) -> str:
         """The secret that the request acts for. Without access control, a text that cannot be passed on counts as no token."""
         secret = request_token(request) or self._default_token()
-        return secret if self.is_on or is_secret(secret) else ""
+        return secret if not secret or self.is_on or is_secret(secret) else ""
 
     def admit_now(self, route: Route, request: Request) -> Request | None:
         """The request with its token and rights. None if these must be looked up first. Raises as ``_admit`` does."""
