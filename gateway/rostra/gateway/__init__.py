@@ -6,7 +6,7 @@ Each folder imports only those above it:
 ``reads``    reads from the views: cached answers and blocking queries
 ``api``      the endpoints, one folder for each subject
 ``console``  ``/v1/console`` and the web console
-``server``   sockets and connections, and the way of a request to its endpoint
+``server``   sockets and connections, and the steps of a request
 
 ``routes``   collects the routes that ``api`` and ``console`` export
 ``openapi``  the API description, and the page at ``/``

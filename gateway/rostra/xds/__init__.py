@@ -1,4 +1,4 @@
-"""A control plane for gRPC's own resolver: any gRPC program finds a service as ``xds:///web`` (docs/design/xds.md).
+"""A control plane for gRPC's own resolver: any gRPC program finds a service as ``xds:///web`` (docs/design/gateway.md#xds).
 
 In the order of the data, from the name that a program dials to the endpoints that it gets:
 
