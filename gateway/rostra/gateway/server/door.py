@@ -9,13 +9,13 @@ from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
 from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
 from rostra.common.views.barriers import Barrier
 from rostra.common.views.reader import BatchWriter
 from rostra.gateway import metrics
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import Date
 from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.parking import Parking
@@ -53,7 +53,7 @@ class Door:
         self,
         table: Table,
         reads: Reads,
-        keys: KeyApi,
+        keys: KeyValueClient,
         writer: BatchWriter,
         settings: GatewaySettings,
         guard: Guard | None = None,

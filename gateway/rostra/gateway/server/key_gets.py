@@ -15,8 +15,8 @@ from rostra.common.access.levels import Level, Resource
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_answers import FoundKeys
 from rostra.common.model.keys import rule_name
+from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
-from rostra.gateway.api.base.upstreams import KeyApi
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
 from rostra.gateway.reads.key_get import KeyGet
@@ -56,7 +56,7 @@ Batch: TypeAlias = tuple[Consistency, tuple[str, ...]]
 class KeyGets:
     """Collects the gets of one door in batches."""
 
-    def __init__(self, keys: KeyApi, spawn: Callable[[Coroutine[Any, Any, None]], object]) -> None:
+    def __init__(self, keys: KeyValueClient, spawn: Callable[[Coroutine[Any, Any, None]], object]) -> None:
         self._keys = keys
         self._spawn = spawn
         self._filling: dict[Batch, Waiting] = {}
@@ -81,7 +81,7 @@ class KeyGets:
                     waiting, self._filling[batch] = self._filling[batch], {}
                 keys = first_keys(waiting)
                 with acting_for(_secret(waiting)):
-                    found = await self._keys.get(keys, consistency)
+                    found = await self._keys.find(keys, consistency)
                 _answer(waiting, keys, found)
                 await asyncio.sleep(0)  # pipelined requests join at once, and would hold the loop
         except Exception as error:

@@ -14,10 +14,9 @@ from msgspec.structs import replace
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.key_reads import list_sessions
-from rostra.catalog.serving.leader_channel import LeaderChannel
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.catalog.serving.read_service import FreshReads, timeout_s
-from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
 from rostra.common.access.levels import Level, Resource
@@ -31,7 +30,6 @@ from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
-from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
@@ -44,19 +42,13 @@ STOP_S: Final = 1.0
 """How long a stopping catalog waits until the locks of elections are given back."""
 
 
-class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
+class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
     """Serves SessionService. ``min_ttl_s`` is the shortest time to live that is accepted."""
 
-    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, leader: LeaderChannel, *, min_ttl_s: float) -> None:
-        self.datacenters = parts.datacenters
-        self._access = parts.access
-        self._driver = parts.driver
-        self._reads = FreshReads(parts)
-        self._writes = ClientWrites(parts)
-        self._commands = parts.writes
+    def __init__(self, parts: CatalogParts, expiry: SessionExpiry, *, min_ttl_s: float) -> None:
+        super().__init__(parts)
         self._node = parts.identity.name
         self._expiry = expiry
-        self._leader = leader
         self._min_ttl_s = min_ttl_s
         self._candidates: set[Candidate] = set()
         self._endings: set[asyncio.Task[None]] = set()
@@ -73,7 +65,7 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def RenewSession(self, request: sessions_pb2.RenewSessionRequest, context: Any) -> sessions_pb2.RenewSessionResponse:
         await self._writes.check(DestroySession(request.id), request.header)  # the same right
-        session, ends_in_s = await self._renew(request.id, _patience_s(request.header))
+        session, ends_in_s = await self._renew(request.id, timeout_s(request.header))
         ends_in_ms = 0 if ends_in_s is None else milliseconds(ends_in_s)
         return sessions_pb2.RenewSessionResponse(session=session_to_proto(session), ends_in_ms=ends_in_ms)
 
@@ -87,14 +79,14 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew_all(request.ids, RENEW_S)
 
-        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, _patience_s(request.header))
+        ended = await self._leader.ask(lambda: self._expiry.renew_all(request.ids), there, timeout_s(request.header))
         return sessions_pb2.RenewSessionsResponse(ended=sorted(ended))
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def ListSessions(self, request: sessions_pb2.ListSessionsRequest, context: Any) -> sessions_pb2.ListSessionsResponse:
         def find() -> tuple[int, Sequence[Session]]:
-            found = list_sessions(self._driver.state, session_id=request.id, node=request.node)
-            return self._driver.state.topics.of(SESSIONS_TOPIC), found
+            found = list_sessions(self._state, session_id=request.id, node=request.node)
+            return self._state.topics.of(SESSIONS_TOPIC), found
 
         topics: Sequence[Topic] = (SESSIONS_TOPIC,)
         meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: topics, lambda: find()[0])
@@ -156,7 +148,7 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
             while True:
                 caller = await self._access.caller()
                 for command in commands:
-                    check_command(command, caller, self._driver.state.store)
+                    check_command(command, caller, self._state.store)
                 await self._driver.publications.changed((ACCESS_TOPIC,))
         except RostraError as error:
             candidate.leave(error)
@@ -196,7 +188,7 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
             session = Session("", "", f"election of {request.key.decode(errors='replace')}")
         return session if session.ttl else replace(session, ttl=ELECTION_TTL)
 
-    async def _renew(self, session_id: str, patience_s: float) -> tuple[Session, float | None]:
+    async def _renew(self, session_id: str, patience_s: float | None) -> tuple[Session, float | None]:
         def there(channel: aio.Channel) -> Any:
             return SessionClient(channel).renew(session_id, RENEW_S)
 
@@ -206,11 +198,6 @@ class SessionServicer(sessions_pb2_grpc.SessionServiceServicer):
         """Renews the session of a candidate. Afterwards the state here shows whether it still holds the lock."""
         await self._renew(session_id, 0.0)
         await self._reads.wait(Consistency.DEFAULT)
-
-
-def _patience_s(header: common_pb2.RequestHeader) -> float:
-    """How long a renewal looks for the leader. The last attempt then ends before an agent gives the call up."""
-    return min(timeout_s(header) or HOLD_S, HOLD_S)
 
 
 def _elect(channel: aio.Channel) -> Any:

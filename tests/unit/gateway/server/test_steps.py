@@ -55,8 +55,8 @@ async def test_the_rules_for_web_pages_hold_for_known_reads_and_follow_a_reload(
 
 
 async def test_a_known_read_acts_for_the_default_token_of_now(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    tokens, get, connection = [], world.keys.get, await world.connect()
-    monkeypatch.setattr(world.keys, "get", lambda *arguments: tokens.append(TOKEN.get()) or get(*arguments))
+    tokens, get, connection = [], world.keys.find, await world.connect()
+    monkeypatch.setattr(world.keys, "find", lambda *arguments: tokens.append(TOKEN.get()) or get(*arguments))
     for default in ("first", "second", ""):
         monkeypatch.setattr(world.role.door.guard, "_default_token", lambda default=default: default)
         await statuses(connection, b"GET /v1/kv/a HTTP/1.1\r\nHost: test\r\n\r\n")
