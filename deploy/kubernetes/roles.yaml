@@ -135,7 +135,7 @@ spec:
             failureThreshold: 6
           resources:
             requests: {cpu: 50m, memory: 96Mi}
-            limits: {memory: 1Gi}  # for 400 MB of data: docs/guides/operations.md, "How big a machine"
+            limits: {memory: 1Gi}  # for 400 MB of data: docs/guides/operate/operations.md, "How big a machine"
           securityContext: *confined
           volumeMounts: *mounts
         - name: local

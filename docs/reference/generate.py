@@ -67,7 +67,7 @@ def configuration() -> Page:
     yield "## Service and check definitions"
     yield (
         "The fields of `service`, `services`, `check` and `checks` in a configuration file; see "
-        "[services and checks](../guides/services.md)."
+        "[services and checks](../guides/use/services.md)."
     )
     yield table(("field", "default", "what it is"), map(_definition_field, DEFINITION_FIELDS.values()))
 
@@ -128,7 +128,7 @@ def http() -> Page:
     yield "# HTTP API"
     yield (
         "Consul's paths, parameters, bodies and answers, on port 8500. A running agent describes itself at `/v1/openapi.json` "
-        "(OpenAPI 3.1), with the schema of every body. What differs on purpose is in [differences](../differences.md)."
+        "(OpenAPI 3.1), with the schema of every body. What differs on purpose is in [differences](differences.md)."
     )
     served, _ = build_table(MagicMock(), GatewaySettings())
     areas: dict[str, list[Route]] = {area: [] for area in FIRST_AREAS}
@@ -139,7 +139,8 @@ def http() -> Page:
         yield table(("request", "what it does", "parameters", "body", "rights"), map(_route, sorted(found, key=lambda route: route.path)))
     yield "## Rights"
     yield (
-        "With [access control](../guides/access-control.md), the token of a request needs the rights in the last column, on each node, "
+        "With [access control](../guides/operate/access-control.md), the token of a request needs the rights in the last column, on each "
+        "node, "
         "service and key that the request names: a registration without a service needs no `service:write`. In parentheses: without the "
         "right, the request succeeds, but its answer lacks the entries that need it. So do lists of keys."
     )
@@ -178,9 +179,9 @@ def grpc() -> Page:
         f"Package `rostra.v1`. Port 8502 (the client address) is public: {', '.join(public)} "
         "and the reading half of GossipService, with `grpc.health.v1` and reflection. The rest is spoken between agents (8300) and at role "
         "doors (sockets in the data folder). Port 8502 also has Envoy's `StreamAggregatedResources`, with which "
-        "[any gRPC program finds services](../guides/xds.md). "
+        "[any gRPC program finds services](../guides/use/xds.md). "
         "Messages are explained field by field in [`proto/rostra/v1`](../../proto/rostra/v1); "
-        "[gRPC from Python](../guides/grpc.md) shows how to call them."
+        "[gRPC from Python](../guides/use/grpc.md) shows how to call them."
     )
     for file in _contracts():
         comments = {tuple(place.path): " ".join(place.leading_comments.split()) for place in file.source_code_info.location}

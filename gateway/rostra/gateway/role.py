@@ -26,7 +26,7 @@ class GatewayRole:
     def __init__(
         self, backends: Backends, settings: GatewaySettings, tls: ssl.SSLContext | None = None, rates: Rates | None = None
     ) -> None:
-        """With ``tls``, HTTPS is served too if ``settings`` has a port for it. After a change of ``rates``, call ``reload``."""
+        """With ``tls``, HTTPS is served too if ``settings`` has a port for it."""
         self.table, self._reads = build_table(backends, settings)
         guard = Guard(
             settings.node_name,
@@ -37,8 +37,6 @@ class GatewayRole:
             datacenters=backends.datacenters,
         )
         self.door = Door(self.table, self._reads, backends.keys, backends.writer, settings, guard, rates)
-        if backends.callers is not None:
-            backends.callers.on_switch = self._forget_reads
         self._sockets = Sockets(self.door, settings, tls)
         self._started = False
 
@@ -58,15 +56,11 @@ class GatewayRole:
 
     def reload(self, limits: Limits, web_origins: Sequence[str], *, read_only: bool) -> None:
         """Applies new limits and rules for web pages, also to open connections. The timeout of TLS handshakes stays as it is."""
-        self.door.change_limits(limits)
+        self.door.limits = limits
         self.door.rules.pages.origins = web_origins
         self.door.rules.pages.read_only = read_only
         self._reads.query_slots.limit = limits.blocked_queries
         self._reads.results.max_bytes = limits.answer_bytes
-
-    def _forget_reads(self) -> None:
-        self.door.memo.clear()
-        self.door.prepared.clear()
 
     async def start(self) -> None:
         """Opens the sockets. Raises an error that names the address if one cannot be bound."""

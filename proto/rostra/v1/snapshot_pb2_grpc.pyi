@@ -27,7 +27,9 @@ GRPC_GENERATED_VERSION: str
 GRPC_VERSION: str
 
 class SnapshotServiceStub:
-    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/backup.md), which also checks itself."""
+    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/catalog.md#backup), which also checks
+    itself.
+    """
 
     @_typing.overload
     def __new__(cls, channel: _grpc.Channel) -> _Self: ...
@@ -43,7 +45,9 @@ class SnapshotServiceStub:
 
 @_typing.type_check_only
 class SnapshotServiceAsyncStub(SnapshotServiceStub):
-    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/backup.md), which also checks itself."""
+    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/catalog.md#backup), which also checks
+    itself.
+    """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
     SaveSnapshot: _aio.UnaryStreamMultiCallable[_snapshot_pb2.SaveSnapshotRequest, _snapshot_pb2.SaveSnapshotResponse]  # type: ignore[assignment]
@@ -55,7 +59,9 @@ class SnapshotServiceAsyncStub(SnapshotServiceStub):
     """
 
 class SnapshotServiceServicer(metaclass=_abc_1.ABCMeta):
-    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/backup.md), which also checks itself."""
+    """SnapshotService is served by catalogs. The file is a gzip archive of its own format (docs/design/catalog.md#backup), which also checks
+    itself.
+    """
 
     @_abc_1.abstractmethod
     def SaveSnapshot(

@@ -7,7 +7,7 @@
         async for change in client.health.watch("web"):
             print(change.instances)
 
-docs/guides/python.md has more.
+docs/guides/use/python.md has more.
 
 ``client``      ``Client``, which has the others as its parts
 ``agent``       services and checks of the agent's node

@@ -1,4 +1,4 @@
-"""Agents for tests: a pytest plugin with the fixtures ``rostra_agent`` and ``rostra_cluster`` (docs/guides/python.md).
+"""Agents for tests: a pytest plugin with the fixtures ``rostra_agent`` and ``rostra_cluster`` (docs/guides/use/testing.md).
 
 ``plugin``        the fixtures; pytest loads it by its entry point
 ``run``           the agents of one run of pytest; a failed test shows their logs

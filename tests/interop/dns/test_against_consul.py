@@ -46,12 +46,12 @@ def describe_section(section: Iterable[dns.rrset.RRset]) -> list[str]:
         for rdata in rrset:
             text = rdata.to_text()
             if "consul-network-segment" in text:
-                continue  # metadata that Consul gives its own node, and we do not (docs/differences.md)
+                continue  # metadata that Consul gives its own node, and we do not (docs/reference/differences.md)
             if rrset.rdtype == dns.rdatatype.SOA:
                 text = " ".join("serial" if place == 2 else word for place, word in enumerate(text.split()))
             if rrset.rdtype == dns.rdatatype.SRV and str(rrset.name).lower().startswith("consul.service."):
                 text = " ".join("port" if place == 2 else word for place, word in enumerate(text.split()))
-            # Consul gives reverse names TTL 0, whatever the node's is (docs/differences.md).
+            # Consul gives reverse names TTL 0, whatever the node's is (docs/reference/differences.md).
             ttl = "ttl" if rrset.rdtype == dns.rdatatype.PTR else rrset.ttl
             texts.append(f"{rrset.name} {ttl} {dns.rdatatype.to_text(rrset.rdtype)} {text}")
     return sorted(texts)
@@ -116,7 +116,7 @@ def test_every_name_form_and_negative_rule_is_answered_as_consul_answers_it(agen
 
 
 def test_without_the_quirks_exactly_the_documented_questions_are_answered_otherwise(agents: Agents) -> None:
-    """Over TCP, where nothing is cut. ``docs/differences.md`` has a line for each of these."""
+    """Over TCP, where nothing is cut. ``docs/reference/differences.md`` has a line for each of these."""
     queries = {question: plain_query(*question.split()) for question in ALL}
     differing = {
         question

@@ -21,7 +21,7 @@ DEFINITIONS = Path(__file__).parent / "definitions"
 NODE = "moving"
 SERVICES = ("cache", "elsewhere", "follower", "portless", "sick", "web")
 CRITICAL = ("follower", "sick")
-"""Where no instance is well Consul answers NXDOMAIN and rostra an empty NOERROR, on purpose (docs/differences.md)."""
+"""Where no instance is well Consul answers NXDOMAIN and rostra an empty NOERROR, on purpose (docs/reference/differences.md)."""
 OWN = {"ID", "CreateIndex", "ModifyIndex", "NodeMeta", "Meta", "Definition"}
 """Fields that cannot be the same at the top of a record: of the node, of the log, and the node's meta (Consul adds a segment)."""
 SOON_S = 30.0
@@ -58,7 +58,7 @@ def same(both: tuple[Deployment, Deployment], question: Callable[[Deployment], A
 
 def plain(record: Any) -> Any:
     """A record without what cannot be the same; the order of lists of records is not promised. Consul 1.8.7 leaves the type of a check
-    of the whole node empty (docs/differences.md)."""
+    of the whole node empty (docs/reference/differences.md)."""
     if isinstance(record, dict):
         of_node = "CheckID" in record and not record["ServiceID"]
         kept = {name: value for name, value in record.items() if name not in OWN or (name == "Meta" and "Service" in record)}

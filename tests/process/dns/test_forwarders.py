@@ -1,4 +1,5 @@
-"""Resolvers that people run in front of an agent: dnsmasq and unbound forward ``consul.`` to it, as docs/guides/dns-forwarding.md says."""
+"""Resolvers that people run in front of an agent: dnsmasq and unbound forward ``consul.`` to it, as docs/guides/use/dns-forwarding.md
+says."""
 
 from __future__ import annotations
 
@@ -21,7 +22,7 @@ from ..harness.program import Program
 pytestmark = pytest.mark.process
 
 
-PAGE = Path(__file__).parents[3] / "docs" / "guides" / "dns-forwarding.md"
+PAGE = Path(__file__).parents[3] / "docs" / "guides" / "use" / "dns-forwarding.md"
 
 
 def told(title: str, agent: int) -> str:

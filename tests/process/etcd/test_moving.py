@@ -1,4 +1,4 @@
-"""The way of a cluster from Raft to etcd and back, as docs/guides/etcd.md describes it."""
+"""The way of a cluster from Raft to etcd and back, as docs/guides/operate/etcd.md describes it."""
 
 from __future__ import annotations
 

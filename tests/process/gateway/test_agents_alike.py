@@ -74,7 +74,7 @@ def masked(value: Any, name: str = "") -> Any:
 
 def said(answer: httpx.Response) -> Any:
     """Status, and the body as JSON where it is."""
-    # A bad request is 400 here, and what is missing from the path is one (docs/differences.md).
+    # A bad request is 400 here, and what is missing from the path is one (docs/reference/differences.md).
     status = 400 if answer.status_code == 500 and answer.text.startswith("Bad request:") else answer.status_code
     try:
         return status, masked(without_newer_fields(json.loads(answer.text)))
@@ -223,7 +223,7 @@ OWN = "/v1/console/"
 
 
 def alike(theirs: tuple[int, Any], ours: tuple[int, Any]) -> bool:
-    """What the caller did wrong is 4xx here where Consul has 500, with the same words (docs/differences.md)."""
+    """What the caller did wrong is 4xx here where Consul has 500, with the same words (docs/reference/differences.md)."""
     return theirs == ours or (theirs[0] == 500 and ours[0] in (400, 404) and theirs[1] == ours[1])
 
 

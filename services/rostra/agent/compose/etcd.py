@@ -27,7 +27,7 @@ from rostra.errors import ConfigError, RostraError
 
 log = logging.getLogger("rostra.agent")
 
-GUIDE: Final = "docs/guides/etcd.md"
+GUIDE: Final = "docs/guides/operate/etcd.md"
 FORMER: Final = "consensus.before-etcd"
 """The name that a former Raft log gets. Under its old name, a later return to Raft would continue with it."""
 

@@ -1,4 +1,4 @@
-"""The gRPC port for clients, which a process with the gateway has (docs/design/doors.md)."""
+"""The gRPC port for clients, which a process with the gateway has (docs/design/agent.md#doors)."""
 
 from __future__ import annotations
 

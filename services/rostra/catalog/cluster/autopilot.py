@@ -1,4 +1,4 @@
-"""Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/servers.md).
+"""Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/operate/servers.md).
 
 - A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter.
 - A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know

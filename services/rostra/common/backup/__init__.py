@@ -1,4 +1,4 @@
-"""The file format of backups (docs/design/backup.md). Catalogs write and read it; the command line reads it.
+"""The file format of backups (docs/design/catalog.md#backup). Catalogs write and read it; the command line reads it.
 
 ``archive``  writer and reader of the file
 """

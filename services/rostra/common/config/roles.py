@@ -1,4 +1,4 @@
-"""Decides which roles a process runs, and the addresses of the roles that they need (docs/guides/processes.md)."""
+"""Decides which roles a process runs, and the addresses of the roles that they need (docs/guides/operate/processes.md)."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from rostra.errors import RostraError
 
 class Proposal(Struct, frozen=True):
     """A command to propose. ``only_in_term``: the command is refused in any other term (0: accepted in any term), for work that only the
-    leader of that term may do. ``level``: the level of the command (docs/design/versions.md)."""
+    leader of that term may do. ``level``: the level of the command (docs/design/catalog.md#versions)."""
 
     sequence: int
     data: bytes

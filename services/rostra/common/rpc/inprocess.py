@@ -1,9 +1,9 @@
 """A channel without a socket, between roles in one process and one event loop.
 
 Generated stubs accept it like any ``grpc.aio.Channel``. Messages, methods, deadlines, cancellation, errors, flow control and message limits
-are the same (docs/design/channels.md), even the exception that a broken stream raises. A contract test runs every client over both kinds
-of channel. Messages are passed on without a copy, so a message must not change once it is sent. With ``verify`` (for tests), the channel
-serialises each message at both ends and fails if they differ.
+are the same (docs/design/agent.md#channels), even the exception that a broken stream raises. A contract test runs every client over both
+kinds of channel. Messages are passed on without a copy, so a message must not change once it is sent. With ``verify`` (for tests), the
+channel serialises each message at both ends and fails if they differ.
 
 Unlike with a socket, a method starts as soon as it is called. For unary calls it runs in the caller's turn of the event loop.
 """

@@ -48,7 +48,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """``level``: the highest level of commands that the log may hold (docs/design/versions.md)."""
+    """``level``: the highest level of commands that the log may hold (docs/design/catalog.md#versions)."""
 
     id: str
     level: int

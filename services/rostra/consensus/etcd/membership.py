@@ -17,7 +17,7 @@ from rostra.v1 import consensus_pb2
 STATUS_S: Final = 0.5
 SILENT_MS: Final = 2000
 """A server without work speaks with etcd only now and then. A shorter silence says nothing about it."""
-NOT_HERE: Final = "is not possible with the log in etcd: a server joins by itself when it starts (docs/guides/etcd.md)"
+NOT_HERE: Final = "is not possible with the log in etcd: a server joins by itself when it starts (docs/guides/operate/etcd.md)"
 
 
 class EtcdMembership:

@@ -25,7 +25,7 @@ class SoaSettings(Struct, frozen=True):
 
 
 class Compatibility(Struct, frozen=True):
-    """Consul's deviations from the RFCs, each of which can be switched on. ``docs/differences.md`` explains them."""
+    """Consul's deviations from the RFCs, each of which can be switched on. ``docs/reference/differences.md`` explains them."""
 
     all_critical_nxdomain: bool = False
     """NXDOMAIN for a service whose instances are all critical (RFC 2308: NODATA for a name that exists)."""

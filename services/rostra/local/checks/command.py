@@ -1,7 +1,7 @@
 """Runs the program of a check, and kills all processes that it leaves.
 
 Does not use asyncio.create_subprocess_exec: uvloop's version forks the whole agent, which takes 5.4 ms of processor time. The vfork of
-``subprocess`` and a pidfd take 0.33 ms (docs/design/checks.md).
+``subprocess`` and a pidfd take 0.33 ms (docs/design/local.md#checks).
 """
 
 from __future__ import annotations

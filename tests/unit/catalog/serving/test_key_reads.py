@@ -81,7 +81,7 @@ def test_the_index_of_a_key_and_of_a_prefix_is_that_of_their_last_change() -> No
 
 
 def test_an_emptied_prefix_wakes_with_its_parent() -> None:
-    """Consul 1.8.7 sleeps through it if a key with the prefix was deleted before (consul-kv.md, 8, row 35)."""
+    """Consul 1.8.7 sleeps through it if a key with the prefix was deleted before."""
     book = filled(b"z1/a", b"z1/b", b"z2")
     book.ok(op("delete", b"z1/a"))
     seen = prefix_index(book.state, b"z1/")

@@ -1,5 +1,5 @@
 """Versions side by side: a kind of command that is new is used only once every server understands it, and from then on for good
-(docs/design/versions.md)."""
+(docs/design/catalog.md#versions)."""
 
 from __future__ import annotations
 

@@ -23,7 +23,6 @@ from rostra.gateway.api.kv.key_lists import list_keys
 from rostra.gateway.api.kv.key_requests import delete_operation, is_list, put_operation, required_key, with_clean_key
 from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
-from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
 from rostra.gateway.reads.key_get import KeyGet
@@ -93,9 +92,8 @@ class KeyEndpoints(Subject):
         return get.answer(found.keys[0], found.contact)
 
     def _get(self, request: Request, options: ReadOptions) -> KeyGet:
-        gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty, is_raw = is_pretty(request, self._settings), "raw" in request.parameters
-        return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty, gzip=gzip)
+        return KeyGet(required_key(request), options.consistency, is_raw=is_raw, pretty=pretty)
 
     def _written(self, request: Request, _: KeyOperation, outcome: Outcome) -> Answer:
         """The answer is ``true`` with the index of the write, or ``false`` with the reason."""

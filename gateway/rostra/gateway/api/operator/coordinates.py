@@ -1,7 +1,7 @@
 """``/v1/coordinate``: network coordinates of the nodes. https://developer.hashicorp.com/consul/api-docs/coordinate
 
 Consul's servers keep all coordinates in the catalog. Here gossip keeps those of members, and the catalog only those that were sent to
-``/v1/coordinate/update`` (docs/design/coordinates.md). Those of another datacenter come from a server there.
+``/v1/coordinate/update`` (docs/design/gossip.md#coordinates). Those of another datacenter come from a server there.
 """
 
 from __future__ import annotations

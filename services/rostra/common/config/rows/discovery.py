@@ -28,7 +28,7 @@ QUIRKS = {
     "alias_addresses": "a CNAME within the domains is followed by A records, for every query type.",
     "lenient_questions": "queries with a class other than IN or an EDNS version other than 0 get a normal answer.",
 }
-"""Deviations of Consul from the RFCs; docs/differences.md names the RFCs."""
+"""Deviations of Consul from the RFCs; docs/reference/differences.md names the RFCs."""
 
 DISCOVERY = (
     Key(WORKS, "service", Kind.DEFINITIONS, (), "A service of this node.", field="discovery.services", reloadable=True),

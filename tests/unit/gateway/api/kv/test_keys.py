@@ -11,7 +11,6 @@ import pytest
 
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.topics import TopicKind
-from rostra.gateway.http.answer import Date
 from rostra.gateway.settings import GatewaySettings, Limits
 from tests.support.waiting import until
 
@@ -279,9 +278,7 @@ async def test_requests_of_one_turn_ask_once(world: World) -> None:
     assert sum(map(len, world.keys.asked)) <= 4, "not once for each request"
 
 
-async def test_a_kept_response_is_not_sent_after_a_change_or_without_a_leader(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    date = b"Thu, 24 Dec 2026 12:00:00 GMT"
-    monkeypatch.setattr(Date, "now", lambda _: date)  # an answer is kept for a second at most
+async def test_a_repeated_get_shows_a_change_and_the_loss_of_the_leader(world: World) -> None:
     fill(world, "a", "b")
     for _ in range(3):
         assert (await world.get("/v1/kv/a?raw")).text == "a"
