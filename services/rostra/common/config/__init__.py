@@ -3,9 +3,9 @@
 ``load``          entry point: reads all sources, applies the rules, reports all problems at once
 ``key``           one row of the table of settings; ``rows`` has the rows, ``keys`` joins them
 ``flags``         command line and environment variables
-``files``         configuration files and folders; with ``document``, the parser of JSON and HCL
+``files``         configuration files and folders
 ``definitions``   services and checks in configuration files
-``values``        checks and converts one value; with ``durations``, ``300ms`` or ``1h30m``
+``values``        checks and converts one value
 ``raw_values``    values before the merge, with their origins, and all problems and warnings
 ``merged``        merges the values of all sources
 ``roles``         rules for roles, upstreams and role doors

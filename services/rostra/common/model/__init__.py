@@ -12,7 +12,7 @@
 ``sessions``       sessions, which hold locks on keys
 ``queries``        prepared queries; with ``query_templates``, which puts parts of a name into their texts
 ``access``         the records of access control: policies, roles, tokens, auth methods, binding rules
-``secret``         what the secret of a token may be; ``hidden`` takes credentials out of URLs
+``secret``         what the secret of a token may be
 ``check_kinds``    registry: one row for each kind of health check
 ``plain``          cleans addresses of a registration before it is proposed
 ``rules``          the limits for the content of a command, checked before it is proposed; ``key_rules`` those for keys and sessions,

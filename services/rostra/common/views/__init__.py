@@ -3,7 +3,7 @@
 In the order of the data, from the catalog to a reader, and back for writes:
 
 ``publisher``         in the catalog: one topic for all its watchers, as snapshots and deltas
-``session``           in the catalog: what one Watch stream sends, and in which order; ``messages`` are the values on the streams
+``session``           in the catalog: what one Watch stream sends, and in which order
 ``watch_driver``      the asyncio shell of the Watch stream; with ``upstreams`` (which catalog), ``near_leader`` and ``rebalance`` (when to
                       move to another one) and ``silence`` (when a server counts as dead)
 ``subscriptions``     the topics on the stream; each fills a ``view``, which is this process's copy of a topic
