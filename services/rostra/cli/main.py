@@ -180,11 +180,13 @@ def _open_streams() -> None:
 
 
 def _give_up_output() -> None:
-    """Drops what is still to be written, so that the interpreter's last flush is quiet."""
-    null = os.open(os.devnull, os.O_WRONLY)
+    """Drops what cannot be written, so that the interpreter's last flush is quiet."""
     for stream in (sys.stdout, sys.stderr):
-        os.dup2(null, stream.fileno())
-    os.close(null)
+        try:
+            stream.flush()
+        except OSError:
+            with open(os.devnull, "wb") as null:
+                os.dup2(null.fileno(), stream.fileno())
 
 
 def dispatch(arguments: Sequence[str]) -> int:
