@@ -179,7 +179,8 @@ def test_the_source_archive_has_every_page_that_its_readme_names(tmp_path: Path)
     with tarfile.open(archive) as files:
         names = {name.partition("/")[2] for name in files.getnames()}
     links = re.findall(r"\]\(([^):#]+)\)", (ROOT / "README.md").read_text())
-    assert {"docs/tutorial.md", "CONTRIBUTING.md"} < set(links) <= names
+    folders = {str(folder) for name in names for folder in Path(name).parents}
+    assert {"docs/tutorial.md", "CONTRIBUTING.md"} < set(links) <= names | folders
     assert {".ci/run", "gateway/rostra/gateway/console/static/app.js"} <= names
 
 
