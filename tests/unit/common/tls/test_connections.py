@@ -63,8 +63,12 @@ def agent(settings: Tls) -> SecureConnector:
     return SecureConnector(ProcessCertificates(settings), NAMES)
 
 
-async def is_let_in(channel: aio.Channel) -> bool:
-    """Whether a call gets through. A caller of ours tries again, so this does."""
+async def checks_of(connector: SecureConnector) -> None:
+    await asyncio.gather(*(peer.check for peer in connector._peers.values() if peer.check is not None))
+
+
+async def is_let_in(channel: aio.Channel, connector: SecureConnector | None = None) -> bool:
+    """Whether a call gets through. A caller of ours tries again, so this does, once the connector has looked at the peer's certificate."""
     health = health_pb2_grpc.HealthStub(channel)
     for _ in range(5):
         try:
@@ -72,6 +76,8 @@ async def is_let_in(channel: aio.Channel) -> bool:
         except aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNAVAILABLE:
                 raise
+            if connector is not None:
+                await checks_of(connector)
         else:
             return True
     return False
@@ -80,8 +86,7 @@ async def is_let_in(channel: aio.Channel) -> bool:
 async def try_out(connector: SecureConnector, address: str) -> bool:
     """Whether a call gets through, once it is known why not."""
     async with connector.connect(address) as channel:
-        let_in = await is_let_in(channel)
-        await asyncio.gather(*(peer.check for peer in connector._peers.values() if peer.check is not None))
+        let_in = await is_let_in(channel, connector)
     await connector.close()
     return let_in
 
@@ -143,7 +148,7 @@ async def test_a_client_cannot_pose_as_a_server_where_names_are_checked(pki: Pki
     assert not await try_out(agent(checking), server.address)
     connector = agent(checking)
     async with connector.connect_to_role_door(server.address) as channel:
-        assert await is_let_in(channel), "a role door may be a client's"
+        assert await is_let_in(channel, connector), "a role door may be a client's"
     await connector.close()
 
 
