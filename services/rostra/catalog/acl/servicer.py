@@ -46,6 +46,7 @@ from rostra.common.model.access import (
     RemoveAccess,
     SetAccess,
     Token,
+    digest,
 )
 from rostra.common.model.access_rules import check_access_record, check_lookup, is_uuid
 from rostra.common.model.consistency import Consistency
@@ -158,6 +159,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 raise BadRequest("Accessor ID is missing or an invalid UUID", field="id")
             if caller.accessor_id == request.id.lower() != ANONYMOUS_TOKEN:
                 raise BadRequest("Deletion of the request's authorization token is not permitted", field="id")
+            if self._tables.tokens.find(digest(request.id)) is not None and self._tables.tokens.get(request.id.lower()) is None:
+                raise BadRequest("This is the SecretID of a token, not its AccessorID", field="id")
         elif kind is not AccessKind.AUTH_METHOD:
             check_lookup(request.id, kind.name.lower().replace("_", " "))
         return acl_pb2.DeleteAclRecordResponse(index=await self._propose(RemoveAccess(kind, request.id), header))

@@ -186,6 +186,13 @@ async def test_a_token_cannot_delete_itself(access: AccessClient) -> None:
         await access.resolve(made.secret_id)
 
 
+async def test_a_secret_in_place_of_the_accessor_id_is_not_reported_as_deleted(access: AccessClient) -> None:
+    made = await token(access, Token(""))
+    with pytest.raises(BadRequest, match=r"^This is the SecretID of a token, not its AccessorID$"):
+        await access.delete(AccessKind.TOKEN, made.secret_id)
+    await access.resolve(made.secret_id)
+
+
 async def test_the_leader_removes_expired_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Entries of the log that the tests keep have their index as time."""
     monkeypatch.setattr("rostra.catalog.acl.writes.MIN_TTL_S", 0.0)
