@@ -109,7 +109,7 @@ def _role_door_on_tcp(assembly: Assembly, here: Readiness, names: PeerNames, rig
     has_unjudged = assembly.wiring.is_here("consensus") or assembly.wiring.is_here("gossip")
     if assembly.settings.acl.enabled and has_unjudged and not names.can_tell and (not is_local(host) or is_unspecified(host)):
         log.warning(
-            "access control does not protect consensus and gossip at the role door: whoever can connect to it needs no token for them",
+            "access control does not protect consensus and gossip at the role door: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
     handlers = guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))

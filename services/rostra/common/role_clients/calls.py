@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import secrets
+from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any, ClassVar, Final, Self, TypeVar
@@ -39,15 +40,16 @@ class Repeat(enum.Enum):
     """The request needs no leader, so it is not held: each server is asked once, until one answers."""
 
 
-class ServerChoice:
+class ServerChoice(ABC):
     """Decides where the requests of a client go. ``rostra.common.views.servers.Servers`` chooses among all servers."""
 
     hold_s: float = HOLD_S
 
+    @abstractmethod
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Returns the result of the first attempt that succeeds."""
-        raise NotImplementedError
 
+    @abstractmethod
     async def catch_up(self, index: int) -> None:
         """Waits a moment until this process knows the write with that log index."""
 
@@ -58,6 +60,9 @@ class _OneServer(ServerChoice):
 
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         return await attempt(self._channel, self.hold_s)
+
+    async def catch_up(self, index: int) -> None:
+        """A client with only a channel has no views that could be behind."""
 
 
 class ServerClient:

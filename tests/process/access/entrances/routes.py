@@ -103,7 +103,7 @@ PUT /v1/agent/force-leave/$last_name
 NOT_HERE: Final = (
     "DELETE /v1/operator/raft/peer?address=127.0.0.1:1",  # DISRUPTIVE has these two
     "PUT /v1/snapshot x",
-    "GET /v1/query/acanthus/execute",  # it acts for the token of the query, whoever asks
+    "GET /v1/query/acanthus/execute",  # it acts for the token of the query, not of the caller
 )
 """Shared requests that are not sent."""
 

@@ -1,4 +1,4 @@
-"""Every request takes the same steps, whoever sends it and whatever the memo knows of it."""
+"""Every request takes the same steps, from a browser or a program, with or without the memo."""
 
 from __future__ import annotations
 
