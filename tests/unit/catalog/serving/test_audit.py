@@ -224,7 +224,10 @@ async def test_a_write_of_a_task_is_recorded_with_its_outcome(world: World) -> N
 
 
 def ends_with(path: Path, text: bytes) -> bool:
-    return path.is_file() and path.read_bytes().endswith(text)
+    try:
+        return path.read_bytes().endswith(text)
+    except (FileNotFoundError, IsADirectoryError):  # the writer's thread may rotate the file at any moment
+        return False
 
 
 async def test_the_file_is_rotated_and_only_for_its_owner(tmp_path: Path) -> None:
