@@ -20,6 +20,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
 
+from rostra.common.telemetry import troubles
+
 # How long an example takes says more about the machine than about the code. The same examples each time, so that a change is judged by
 # what it changes; others are drawn with --hypothesis-profile=anew.
 settings.register_profile("anew", deadline=None, suppress_health_check=[HealthCheck.too_slow], print_blob=True)
@@ -98,6 +100,12 @@ def require_programs(*programs: str) -> None:
 def require() -> Callable[..., None]:
     """``require("consul", "dig")``: skips the test unless these programs are on PATH."""
     return require_programs
+
+
+@pytest.fixture(autouse=True)
+def no_troubles_of_other_tests() -> None:
+    """Troubles belong to the process, like metrics."""
+    troubles.forget_all()
 
 
 def pytest_configure(config: pytest.Config) -> None:

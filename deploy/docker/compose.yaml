@@ -3,7 +3,7 @@
 name: rostra
 
 x-agent: &agent
-  image: rostra:0.3.0
+  image: rostra:0.4.0
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile

@@ -36,7 +36,7 @@ spec:
       initContainers:
         # A folder of the machine belongs to root when it is made.
         - name: folder
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           command: [sh, -c, "chown 10001:10001 /var/lib/rostra && chmod 0700 /var/lib/rostra"]
           resources:
             requests: {cpu: 10m, memory: 16Mi}
@@ -53,7 +53,7 @@ spec:
             - {name: data, mountPath: /var/lib/rostra}
       containers:
         - name: agent
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - agent
             - -node=$(NODE_NAME)

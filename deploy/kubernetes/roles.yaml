@@ -41,7 +41,7 @@ spec:
                 matchLabels: *labels
       containers:
         - name: gossip
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - gossip
             - -server
@@ -91,7 +91,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: gossip-key, mountPath: /run/secrets/rostra, readOnly: true}
         - name: consensus
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - consensus
             - -server
@@ -116,7 +116,7 @@ spec:
           securityContext: *confined
           volumeMounts: *mounts
         - name: catalog
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - catalog
             - -data-dir=/var/lib/rostra
@@ -139,7 +139,7 @@ spec:
           securityContext: *confined
           volumeMounts: *mounts
         - name: local
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - local
             - -data-dir=/var/lib/rostra
@@ -160,7 +160,7 @@ spec:
           securityContext: *confined
           volumeMounts: *mounts
         - name: dns
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - dns
             - -client=0.0.0.0
@@ -184,7 +184,7 @@ spec:
           securityContext: *confined
           volumeMounts: *mounts
         - name: gateway
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - gateway
             - -client=0.0.0.0
@@ -251,7 +251,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: dns
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - dns
             - -catalog=rostra:8502

@@ -83,7 +83,7 @@ spec:
                 matchLabels: *labels
       containers:
         - name: agent
-          image: rostra:0.3.0
+          image: rostra:0.4.0
           args:
             - agent
             - -server

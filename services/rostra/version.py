@@ -2,9 +2,9 @@
 
 from typing import Final
 
-VERSION: Final = "0.3.0"
+VERSION: Final = "0.4.0"
 
-COMMAND_LEVEL: Final = 3
+COMMAND_LEVEL: Final = 4
 """The newest level of commands in the replicated log that this version understands (docs/design/catalog.md#versions)."""
 
 _AS_CONSUL: Final = "1.22.0+rostra."

@@ -18,7 +18,7 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2,
 from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet
-from ..deploy.previous import NoHistory, last_version, program_of
+from ..deploy.previous import NoHistory, program_of, second_version
 from ..harness.deployment import Deployment, core_and_edge, six_processes
 from ..harness.http import index_of
 from .guarded import REFUSED, ROOT, UNKNOWN, ask, status, waits
@@ -273,7 +273,7 @@ def test_the_token_reaches_another_datacenter_from_one_without_access_control(tm
 
 def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path) -> None:
     try:
-        released = program_of(last_version(), tmp_path / "released")
+        released = program_of(second_version(), tmp_path / "released")
     except NoHistory as error:
         pytest.skip(str(error))
     fleet = Mixed(tmp_path, 165, ON, servers=1, has_audit=False)

@@ -17,7 +17,7 @@ from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..deploy.previous import NoHistory, last_version, program_of
+from ..deploy.previous import NoHistory, program_of, second_version
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
 from ..harness.http import Api
@@ -104,7 +104,7 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Program:
     try:
-        return program_of(last_version(), tmp_path_factory.mktemp("old"))
+        return program_of(second_version(), tmp_path_factory.mktemp("old"))
     except NoHistory as reason:
         pytest.skip(str(reason))
 

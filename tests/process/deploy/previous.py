@@ -29,6 +29,11 @@ def last_version() -> str:
     return _commit("released")
 
 
+def second_version() -> str:
+    """The commit of 0.2.0. Raises ``NoHistory`` if this repository does not have it."""
+    return _commit("second_released")
+
+
 def first_version() -> str:
     """The commit of the first release. Raises ``NoHistory`` if this repository does not have it."""
     return _commit("first_released")

@@ -23,7 +23,7 @@ from ..harness.names import Resolver
 from ..harness.program import Program, prepared_rostra
 from ..tls.pki import Pki
 from .moving import Server
-from .previous import NoHistory, last_version, program_of
+from .previous import NoHistory, program_of, second_version
 from .rolling import FIRST_HOST, SETTLED_S, Rolling, Writers
 
 pytestmark = pytest.mark.process
@@ -38,7 +38,7 @@ NOBODY = {"X-Consul-Token": ""}
 @pytest.fixture(scope="module")
 def old(tmp_path_factory: pytest.TempPathFactory) -> Program:
     try:
-        return program_of(last_version(), tmp_path_factory.mktemp("old"))
+        return program_of(second_version(), tmp_path_factory.mktemp("old"))
     except NoHistory as error:
         pytest.skip(str(error))
 

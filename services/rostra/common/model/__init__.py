@@ -2,6 +2,7 @@
 
 ``identity``       which node a process belongs to
 ``processes``      the processes of a node
+``troubles``       registry: the lasting conditions that ``rostra status`` names, and their gossip tag
 ``addresses``      HOST:PORT
 ``members``        a member of a gossip pool, and its changes
 ``coordinates``    a network coordinate; ``nearness`` orders nodes by distance

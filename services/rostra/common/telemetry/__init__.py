@@ -11,5 +11,6 @@
 ``report``            writes all metrics to the log on SIGUSR1
 ``garbage``           schedules garbage collections
 ``refusals``          logs what access control would refuse, while it only reports
+``troubles``          lasting conditions that make answers wrong, for ``rostra status``
 ``certificate_tags``  the gossip tags that report certificates which end soon
 """

@@ -1,0 +1,96 @@
+"""Troubles: lasting conditions that make answers wrong or put them at risk, although every process runs.
+
+A role reports a trouble with ``rostra.common.telemetry.troubles``. A node tells the others its troubles in a gossip tag. ``rostra status``,
+the console and the alert rules name them in the words of ``KINDS``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+from urllib.parse import quote, unquote
+
+from msgspec import Struct
+
+TROUBLE_TAG: Final = "trouble"
+"""``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
+MAX_TAG_CHARACTERS: Final = 128
+"""All tags of a member share 512 bytes."""
+
+
+class Kind(Struct, frozen=True):
+    """``subject`` is the verdict of ``rostra status`` that shows it. ``text`` says what is wrong, and ``advice`` what to do."""
+
+    subject: str
+    is_critical: bool
+    text: str
+    advice: str
+
+
+KINDS: Final[Mapping[str, Kind]] = {
+    "name_taken": Kind(
+        "identity",
+        True,
+        "Another living machine has this node's name or ID, so this node writes nothing to the catalog.",
+        "Give this machine its own -node name. If its data folder is a copy, empty it.",
+    ),
+    "namesake": Kind(
+        "identity",
+        False,
+        "A second machine claims the name or the ID of a living node.",
+        "Give the second machine its own -node name. If its data folder is a copy, empty it.",
+    ),
+    "other_cluster": Kind(
+        "identity",
+        True,
+        "The gossip pool has servers of two clusters.",
+        "Stop the server that does not belong here. To let it join, empty its data folder and start it without -bootstrap.",
+    ),
+    "address_lost": Kind(
+        "network",
+        True,
+        "The machine no longer has the address that the node advertises.",
+        "Restart the agent, with the new address if -bind or -advertise names the old one.",
+    ),
+    "udp_blocked": Kind(
+        "network",
+        False,
+        "Gossip works only over TCP: UDP packets do not arrive.",
+        "Open the gossip port (by default 8301) for UDP, in both directions.",
+    ),
+    "clock_off": Kind("clock", False, "The clock differs from that of the servers.", "Set the clock right, and keep it so with NTP."),
+    "log_ahead": Kind(
+        "clock",
+        False,
+        "The newest entry of the log is dated ahead of the clock.",
+        "Compare the clocks of all servers, and set the wrong one right.",
+    ),
+    "not_applying": Kind(
+        "progress",
+        True,
+        "The server does not store or apply the entries of the log.",
+        "Check its disk and its catalog process. The log says which of them hangs.",
+    ),
+}
+
+
+class Trouble(Struct, frozen=True, order=True):
+    """``kind`` is a key of ``KINDS``, or one of a newer version. ``about`` is the name of another node that it concerns. ``details`` has
+    the figures and addresses, in whole sentences; it does not travel by gossip."""
+
+    kind: str
+    about: str = ""
+    details: str = ""
+
+
+def trouble_tag(troubles: Iterable[Trouble]) -> str:
+    """The value of the tag. If it would be too long, it has only the kinds."""
+    found = sorted({(each.kind, each.about) for each in troubles})
+    value = ",".join(f"{kind}:{quote(about, safe='')}" if about else kind for kind, about in found)
+    return value if len(value) <= MAX_TAG_CHARACTERS else ",".join(sorted({kind for kind, _ in found}))
+
+
+def troubles_in(tags: Mapping[str, str]) -> list[Trouble]:
+    """The troubles that a member with these tags reports."""
+    parts = (part.partition(":") for part in tags.get(TROUBLE_TAG, "").split(",") if part)
+    return [Trouble(kind, unquote(about)) for kind, _, about in parts]

@@ -1,0 +1,48 @@
+"""The present troubles of this process (``rostra.common.model.troubles``), with their metric and their lines in the log."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from prometheus_client import Gauge
+
+from rostra.common.model.troubles import KINDS, Trouble
+
+log = logging.getLogger("rostra.agent")
+
+MAX_DETAILS_CHARACTERS: Final = 250
+
+_PRESENT = Gauge("rostra_trouble", "Whether the process has this trouble, which rostra status explains", ["kind"])
+_present: dict[tuple[str, object], Trouble] = {}
+
+
+def report(kind: str, details: str, *, about: str = "", source: object = None) -> None:
+    """Notes that a trouble lasts, until ``clear``. A repeated call only replaces ``details`` and ``about``, and logs nothing.
+
+    ``source`` tells apart two parts of a process that can have the same kind of trouble, such as two gossip pools.
+    """
+    if (kind, source) not in _present:
+        known = KINDS[kind]
+        fields = {"kind": kind, "reason": f"{known.text} {details}".strip(), "advice": known.advice}
+        log.log(logging.ERROR if known.is_critical else logging.WARNING, "trouble begins", extra=fields)
+        _PRESENT.labels(kind).set(1)
+    _present[kind, source] = Trouble(kind, about[:MAX_DETAILS_CHARACTERS], details[:MAX_DETAILS_CHARACTERS])
+
+
+def clear(kind: str, *, source: object = None) -> None:
+    """Notes that a trouble has ended. Does nothing if it was not reported."""
+    if _present.pop((kind, source), None) is not None:
+        log.info("trouble ends", extra={"kind": kind})
+        _PRESENT.labels(kind).set(any(each.kind == kind for each in _present.values()))
+
+
+def present() -> list[Trouble]:
+    """The troubles that last."""
+    return sorted(set(_present.values()))
+
+
+def forget_all() -> None:
+    """Ends all troubles, for a process that runs one agent after another."""
+    for kind, source in tuple(_present):
+        clear(kind, source=source)
