@@ -35,6 +35,22 @@ groups:
           summary: "The role {{ $labels.role }} of {{ $labels.instance }} is not ready."
           runbook: docs/guides/operate/monitoring.md#rostrarolenotready
 
+      - alert: RostraTrouble
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind!~"name_taken|other_cluster|address_lost|not_applying"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status there."
+          runbook: docs/guides/operate/monitoring.md#rostratrouble
+
+      - alert: RostraCriticalTrouble
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind=~"name_taken|other_cluster|address_lost|not_applying"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}. Run rostra status there."
+          runbook: docs/guides/operate/monitoring.md#rostracriticaltrouble
+
       - alert: RostraNoLeader
         expr: |
           count by (job) (up{job=~"rostra.*"})

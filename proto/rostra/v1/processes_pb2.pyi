@@ -77,6 +77,7 @@ class NodeProcess(_message.Message):
     ID_FIELD_NUMBER: _builtins.int
     HAS_STARTED_FIELD_NUMBER: _builtins.int
     SHARED_METRICS_ADDRESS_FIELD_NUMBER: _builtins.int
+    TROUBLES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """Its first role, with a number if several processes have it: "dns", "dns-2"."""
     state: _builtins.str
@@ -101,6 +102,10 @@ class NodeProcess(_message.Message):
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """"gossip", "consensus", "catalog", "local", "dns", "gateway" or "observer"."""
 
+    @_builtins.property
+    def troubles(self) -> _containers.RepeatedCompositeFieldContainer[Global___ProcessTrouble]:
+        """Its troubles when it last reported. A version before 0.4 reports none."""
+
     def __init__(
         self,
         *,
@@ -115,14 +120,45 @@ class NodeProcess(_message.Message):
         id: _builtins.str = ...,
         has_started: _builtins.bool = ...,
         shared_metrics_address: _builtins.str = ...,
+        troubles: _abc.Iterable[Global___ProcessTrouble] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_started", b"has_started", "host", b"host", "id", b"id", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "has_started", b"has_started", "host", b"host", "id", b"id", "name", b"name", "pid", b"pid", "reason", b"reason", "roles", b"roles", "shared_metrics_address", b"shared_metrics_address", "state", b"state", "troubles", b"troubles", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___NodeProcess: _TypeAlias = NodeProcess  # noqa: Y015
+
+@_typing.final
+class ProcessTrouble(_message.Message):
+    """A lasting condition that makes answers wrong or puts them at risk, although the process runs."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    ABOUT_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """For example "clock_off" or "namesake". Later versions may add kinds."""
+    about: _builtins.str
+    """Name of another node that it concerns; empty if there is none."""
+    details: _builtins.str
+    """Figures and addresses, in whole sentences for people."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        about: _builtins.str = ...,
+        details: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["about", b"about", "details", b"details", "kind", b"kind"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ProcessTrouble: _TypeAlias = ProcessTrouble  # noqa: Y015
 
 @_typing.final
 class ReportRequest(_message.Message):

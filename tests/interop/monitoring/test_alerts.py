@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 import yaml
 
+from rostra.common.model.troubles import KINDS
+
 from .shipped import ALERTS, GUIDE, ROOT, RULES
 
 MINUTES = 40
@@ -25,11 +27,18 @@ REQUESTS = "consul_client_rpc 0+100; consul_client_rpc_failed"
 DNS = "rostra_dns_answers_total,rcode=NOERROR 0+100; rostra_dns_answers_total,rcode="
 FAILURES = "rostra_rpc_failures_total,code="
 
+
+def troubles(*, critical: bool) -> list[str]:
+    return [f"rostra_trouble,kind={name} 1" for name, kind in KINDS.items() if kind.is_critical == critical]
+
+
 CASES: dict[str, tuple[list[str], list[str]]] = {
     "RostraNotScraped": (["", "up,job=consul 1"], ["up 1", "up 0"]),
     "RostraAgentDown": (["up 0"], ["up 1", "up,job=node 0", "up 1x39 0"]),
     "RostraProcessDown": (["consul_role_up 0", "consul_role_up NaN"], ["consul_role_up 1"]),
     "RostraRoleNotReady": (["rostra_role_ready 0"], ["rostra_role_ready 1"]),
+    "RostraTrouble": (troubles(critical=False), [*troubles(critical=True), "rostra_trouble,kind=clock_off 0"]),
+    "RostraCriticalTrouble": (troubles(critical=True), [*troubles(critical=False), "rostra_trouble,kind=name_taken 0"]),
     "RostraNoLeader": (
         ["up 1; consul_server_isLeader 0", "up 0", "up 1; consul_server_isLeader,job=rostra-dc2 1"],
         [f"up 1; {LEADS}; consul_server_isLeader,instance=b 0"],

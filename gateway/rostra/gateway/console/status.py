@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
 
 from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.access.levels import Level, Resource
 from rostra.common.model.members import Member
 from rostra.common.model.processes import NodeProcess
 from rostra.common.model.servers import is_server
@@ -24,6 +26,7 @@ from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
+from rostra.gateway.console.troubles import Sight, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, State, Verdict
 from rostra.gateway.http.request import Request
 
@@ -56,14 +59,16 @@ class Status(Subject):
                 "backups": self._of_backups(request, members),
             }
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
-            found = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
+            judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
+        found = {subject: task.result() for subject, task in judged.items()}
+        found |= self._of_troubles(request, processes, members.result(), hidden)
         return {
             "node": settings.node_name,
             "datacenter": settings.datacenter,
             "now_ms": time.time_ns() // 1_000_000,
-            "state": verdicts.worst(task.result().state for task in found.values()),
-            "verdicts": [{"subject": subject, **msgspec.structs.asdict(task.result())} for subject, task in found.items()],
-            "services": [msgspec.to_builtins(process) for process in processes],
+            "state": verdicts.worst(each.state for each in found.values()),
+            "verdicts": [{"subject": subject, **msgspec.structs.asdict(each)} for subject, each in found.items()],
+            "services": [{key: value for key, value in msgspec.to_builtins(each).items() if key != "troubles"} for each in processes],
             "gossip_encrypted": encrypted.result(),
             "hidden": hidden,
         }
@@ -84,6 +89,19 @@ class Status(Subject):
 
     async def _of_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
         return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.of_services(processes)
+
+    def _of_troubles(
+        self, request: Request, processes: Sequence[NodeProcess], members: Sequence[Member] | None, hidden: Sequence[str]
+    ) -> Mapping[str, Verdict]:
+        lack = None
+        if "agent" in hidden or "node" in hidden:
+            lack = verdicts.forbidden(AGENT_READ if "agent" in hidden else "node:read on all nodes")
+        elif members is None:
+            lack = verdicts.unanswered("gossip does not answer")
+        elif not processes or not all(each.state.is_up for each in processes):
+            lack = verdicts.unanswered("not all processes of this node report")
+        may_see = partial(request.rights.caller.allows, Resource.NODE, Level.READ)
+        return of_troubles(Sight(self._settings.node_name, processes, visible(members or (), request), may_see, lack))
 
     async def _of_certificates(self, request: Request, members: Awaitable[Sequence[Member] | None], hidden: Sequence[str]) -> Verdict:
         if (known := await members) is None:

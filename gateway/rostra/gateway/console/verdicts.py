@@ -73,6 +73,9 @@ def of_servers(cluster: Fields, unreached: str) -> Verdict:
             advice = "Check that a server and its catalog run, that its port can be reached, and this node's certificate."
         return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
+        if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
+            advice = "Enough servers run. Check that they reach each other's server port, and that none is missing here. Read their logs."
+            return Verdict(state, text, advice)
         return Verdict(state, text, "Start the servers that are down. If most are lost for good, follow the guide to recovery.")
     if state is State.WARNING:
         return Verdict(state, text, "Run rostra status on each server that is not well. Remove a lost one: rostra force-leave NAME.")

@@ -16,6 +16,7 @@ from rostra.agent.node.link import why_not_reached
 from rostra.agent.node.metrics import metrics_of
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import ANSWER_S, SHORT_S
+from rostra.agent.node.roster import troubles_of
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.role_clients.calls import messages_of
@@ -68,6 +69,7 @@ class Node:
                 each.host,
                 each.pid,
                 each.reason,
+                troubles_of(each),
             )
             for each in self.listed()
         ]

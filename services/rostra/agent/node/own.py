@@ -11,12 +11,13 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rostra.agent.node.metrics import own_metrics
-from rostra.agent.node.roster import OBSERVER, ROLES
+from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, OBSERVER, ROLES
 from rostra.agent.process import Role
 from rostra.common.config import Settings
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.processes import ProcessState
+from rostra.common.telemetry import troubles
 from rostra.common.telemetry.logs import LEVELS, tapped
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1.agent_pb2 import ReloadResponse, StatGroup, StreamLogsRequest, StreamLogsResponse
@@ -66,7 +67,7 @@ class OwnProcess:
     def describe(self) -> NodeProcess:
         waiting = [part.name for part in self._control.roles if part.name in self._run and not part.ready] if self.started.is_set() else []
         reason = f"not ready: {', '.join(waiting)}" if waiting else "" if self.started.is_set() else "it starts"
-        return NodeProcess(
+        process = NodeProcess(
             id=self.id,
             name=self.roles[0],
             roles=self.roles,
@@ -79,6 +80,12 @@ class OwnProcess:
             has_started=self.started.is_set(),
             shared_metrics_address=self.shared_metrics_address,
         )
+        for each in troubles.present():
+            process.troubles.add(kind=each.kind, about=each.about, details=each.details)
+        if process.troubles and process.ByteSize() > MAX_DESCRIPTION_BYTES:  # gossip would refuse the report; the log has the details
+            for listed in process.troubles:
+                listed.about = listed.details = ""
+        return process
 
     def gossip_has_ended(self) -> None:
         """Ends this process too if the node leaves."""

@@ -1,7 +1,7 @@
 """ProcessService, in the process with gossip: keeps the list of the node's processes, and passes orders on to them.
 
-It tells the servers in a gossip tag if the node lacks its catalog or its local role. A file remembers the roles of the other processes, so
-that one which does not start after a power cut is missed too.
+It tells the other nodes in gossip tags if the node lacks its catalog or its local role, and which troubles its processes have. A file
+remembers the roles of the other processes, so that one which does not start after a power cut is missed too.
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ import msgspec
 from grpc import aio
 
 from rostra.agent.node.own import OwnProcess
-from rostra.agent.node.roster import ROLES, Roster
+from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
 from rostra.common.config.roles import CLIENT_ROLES, SERVER_ROLES
 from rostra.common.config.values import ALL_ROLES
 from rostra.common.durable import replace_file
 from rostra.common.model.processes import DOWN_TAG, ProcessState
+from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.health import is_serving
@@ -42,7 +43,6 @@ ANSWER_S: Final[Mapping[str, float | None]] = {"reload": 20.0, "token": 5.0, "lo
 """The time that the processes have for an order. For other orders it is ``SHORT_S``."""
 SHORT_S: Final = 2.0
 MAX_UNSENT: Final = 256
-MAX_DESCRIPTION_BYTES: Final = 4096
 _REPORTED: Final = (ProcessState.RUNNING.value, ProcessState.WAITING.value, ProcessState.STOPPED.value)
 
 
@@ -241,12 +241,18 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer):
 
     async def _announce(self) -> None:
         """A failure is tried again at the next look."""
-        if (tags := self.tags) == self._announced:
+        tags = dict(self.tags)
+        if troubles := trouble_tag(each for process in self.processes() for each in troubles_of(process)):
+            tags[TROUBLE_TAG] = troubles
+        if tags == self._announced:
             return
         with contextlib.suppress(RostraError):
-            await self._gossip.set_tags(tags, [DOWN_TAG], LAN)
-            self._announced = tags
-            if tags:
+            try:
+                await self._gossip.set_tags(tags, [DOWN_TAG, TROUBLE_TAG], LAN)
+            except BadRequest:  # the tags are too long together, and the catalog depends on the one for roles
+                await self._gossip.set_tags(self.tags, [DOWN_TAG, TROUBLE_TAG], LAN)
+            announced, self._announced = self._announced, tags
+            if DOWN_TAG in tags and tags[DOWN_TAG] != announced.get(DOWN_TAG):
                 log.warning("this node lacks a role: the servers are told", extra={"roles": tags[DOWN_TAG]})
 
     async def _store(self) -> None:

@@ -12,6 +12,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.common.model.processes import ProcessState
+from rostra.common.model.troubles import Trouble
 from rostra.errors import Busy
 from rostra.v1.processes_pb2 import NodeProcess
 
@@ -19,12 +20,19 @@ OBSERVER: Final = "observer"
 ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway", OBSERVER)
 """In the order of the list."""
 MAX_PROCESSES: Final = 64
+MAX_DESCRIPTION_BYTES: Final = 4096
 SILENT_LOOKS: Final = 10
 """A process that is silent for so long is down."""
 UNCHECKED_LOOKS: Final = 20
 """The node becomes critical if no local role has run for so long. A restart takes less."""
 SPARE_LOOKS: Final = 600
 """A process that is down is listed for so long if others have its roles."""
+
+
+def troubles_of(process: NodeProcess) -> tuple[Trouble, ...]:
+    """The troubles of a process. Those that it had before it ended or fell silent no longer count."""
+    is_up = process.state in (ProcessState.RUNNING.value, ProcessState.WAITING.value)
+    return tuple(Trouble(each.kind, each.about, each.details) for each in process.troubles) if is_up else ()
 
 
 class _Entry(Struct):

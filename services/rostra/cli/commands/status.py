@@ -39,7 +39,8 @@ def run(arguments: Sequence[str]) -> int:
         "status",
         """
         Shows whether a node is well, and if not, what to do: the servers and how many may fail, the services of the node (gossip,
-        consensus, catalog, local, dns, gateway), certificates, access control, and the disk.
+        consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, and what the nodes
+        report: a namesake, a second cluster, a lost address, blocked UDP, a wrong clock, a server that hangs.
 
             rostra status
 

@@ -8,6 +8,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.model.troubles import Trouble
+
 DOWN_TAG: Final = "down"
 """``down=catalog,local``. A node that lacks neither of the two has no such tag."""
 
@@ -41,6 +43,7 @@ class NodeProcess(Struct, frozen=True):
     host: str = ""
     pid: int = 0
     reason: str = ""
+    troubles: tuple[Trouble, ...] = ()
 
 
 def down_roles(tags: Mapping[str, str]) -> Collection[str]:

@@ -16,6 +16,7 @@ TROUBLE_TAG: Final = "trouble"
 """``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
 MAX_TAG_CHARACTERS: Final = 128
 """All tags of a member share 512 bytes."""
+_WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
 
 class Kind(Struct, frozen=True):
@@ -94,3 +95,8 @@ def troubles_in(tags: Mapping[str, str]) -> list[Trouble]:
     """The troubles that a member with these tags reports."""
     parts = (part.partition(":") for part in tags.get(TROUBLE_TAG, "").split(",") if part)
     return [Trouble(kind, unquote(about)) for kind, _, about in parts]
+
+
+def reports_troubles(tags: Mapping[str, str]) -> bool:
+    """Whether the version of an agent has the tag. If not, its absence means nothing."""
+    return not tags.get("build", "").startswith(_WITHOUT_TAG)

@@ -27,7 +27,7 @@ def report(kind: str, details: str, *, about: str = "", source: object = None) -
         fields = {"kind": kind, "reason": f"{known.text} {details}".strip(), "advice": known.advice}
         log.log(logging.ERROR if known.is_critical else logging.WARNING, "trouble begins", extra=fields)
         _PRESENT.labels(kind).set(1)
-    _present[kind, source] = Trouble(kind, about[:MAX_DETAILS_CHARACTERS], details[:MAX_DETAILS_CHARACTERS])
+    _present[kind, source] = Trouble(kind, _short(about), _short(details))
 
 
 def clear(kind: str, *, source: object = None) -> None:
@@ -46,3 +46,8 @@ def forget_all() -> None:
     """Ends all troubles, for a process that runs one agent after another."""
     for kind, source in tuple(_present):
         clear(kind, source=source)
+
+
+def _short(text: str) -> str:
+    """A name from gossip need not be valid Unicode."""
+    return text[:MAX_DETAILS_CHARACTERS].encode(errors="replace").decode()

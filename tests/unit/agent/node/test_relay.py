@@ -17,11 +17,13 @@ from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
 from rostra.common.config import load
+from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import RostraError
+from rostra.common.telemetry import troubles
+from rostra.errors import BadRequest, RostraError
 from rostra.v1 import processes_pb2_grpc
-from rostra.v1.processes_pb2 import NodeProcess, ReportRequest
+from rostra.v1.processes_pb2 import NodeProcess, ProcessTrouble, ReportRequest
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 
@@ -37,6 +39,19 @@ def own(role: str, reload: Any = reloads) -> OwnProcess:
     return process
 
 
+class Tags:
+    """Gossip, with ``room`` for so many tags."""
+
+    def __init__(self, room: int = 9) -> None:
+        self.room, self.tags = room, {}
+
+    async def set_tags(self, tags, remove, pool) -> None:
+        wanted = {name: value for name, value in self.tags.items() if name not in remove} | tags
+        if len(wanted) > self.room:
+            raise BadRequest("too long", field="tags")
+        self.tags = wanted
+
+
 class World:
     def __init__(self, stack: AsyncExitStack) -> None:
         self._stack = stack
@@ -48,9 +63,9 @@ class World:
         self._stack.push_async_callback(part.stop)
         self._stack.callback(asyncio.create_task(part.run()).cancel)
 
-    async def gossip(self) -> Relay:
+    async def gossip(self, tags: Any = None) -> Relay:
         nothing: Any = None
-        relay = Relay(own("gossip"), nothing, None, nothing, is_server=False)
+        relay = Relay(own("gossip"), tags or Tags(), None, nothing, is_server=False)
         self.handlers.add(processes_pb2_grpc.add_ProcessServiceServicer_to_server, relay)
         await self.run(relay)
         return relay
@@ -118,3 +133,54 @@ async def test_a_wrong_description_is_refused_and_changes_nothing(wrong: dict[st
         with pytest.raises(aio.AioRpcError) as refused:
             await call.read()
         assert (refused.value.code(), len(relay.processes())) == (grpc.StatusCode.INVALID_ARGUMENT, 1)
+
+
+class Troubled:
+    """A process with a trouble of its own. The real ones of this test share theirs."""
+
+    def __init__(self, role: str) -> None:
+        self.process, self.kinds = own(role), ["not_applying"]
+        describe = self.process.describe
+
+        def described() -> NodeProcess:
+            found = describe()
+            found.troubles.extend(ProcessTrouble(kind=kind, details="For 9 s.") for kind in self.kinds)
+            return found
+
+        setattr(self.process, "describe", described)
+
+
+@in_virtual_time
+async def test_a_trouble_of_one_process_reaches_the_others_and_the_tag_until_it_ends() -> None:
+    async with running() as world:
+        gossip, troubled = Tags(), Troubled("dns")
+        await world.gossip(gossip)
+        await world.node(troubled.process)
+        gateway = await world.node(own("gateway"))
+        await until(lambda: gossip.tags == {"trouble": "not_applying"})
+        await until(lambda: [each.troubles for each in gateway.processes()] == [(), (Trouble("not_applying", "", "For 9 s."),), ()])
+        troubled.kinds = []
+        await until(lambda: gossip.tags == {})
+
+
+@in_virtual_time
+async def test_the_tag_for_missing_roles_comes_before_that_for_troubles() -> None:
+    async with running() as world:
+        gossip = Tags(room=1)
+        await world.gossip(gossip)
+        troubles.report("clock_off", "")
+        await until(lambda: gossip.tags == {"trouble": "clock_off"})
+        link = Link(own("catalog"), world.channel)
+        await link.start()
+        await link.stop()
+        await until(lambda: gossip.tags == {"down": "catalog"})
+
+
+@in_virtual_time
+async def test_a_process_with_every_trouble_and_the_longest_texts_still_reports() -> None:
+    async with running() as world:
+        relay = await world.gossip()
+        for kind in KINDS:
+            troubles.report(kind, "\U0001f600" * 999, about="\udcff" * 999)
+        await world.node(own("dns"))
+        assert [len(each.troubles) for each in relay.processes()] == [len(KINDS)] * 2

@@ -29,7 +29,8 @@ def seen(cluster, hidden=()):
     [
         (seen(by_autopilot(state(server("s2"), server("s3"), spare=1))), "", "passing", "1 of 3 servers may fail."),
         (seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed")))), "", "warning", "s3: gossip has lost"),
-        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "Start the servers"),
+        (seen(by_gossip([member("s1", MemberStatus.FAILED)], is_led=False, shows_servers=True)), "", "critical", "Start the servers"),
+        (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "", "critical", "Enough servers run"),
         (seen(by_gossip([], is_led=False, shows_servers=True)), "No known servers", "critical", "rostra join"),
         (seen(by_gossip([member("s1")], is_led=False, shows_servers=True)), "refused", "critical", "reaches no server: refused"),
         (seen(by_gossip([member("s1")], is_led=True, shows_servers=True)), "", "unknown", "leader does not answer"),

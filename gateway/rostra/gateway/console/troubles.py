@@ -1,0 +1,78 @@
+"""The verdicts about troubles: those of this node's processes, and those that the other nodes report by gossip. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.processes import NodeProcess
+from rostra.common.model.troubles import KINDS, Kind, Trouble, reports_troubles, troubles_in
+from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict
+
+WELL: Final = {
+    "identity": "No node reports a namesake or a second cluster.",
+    "network": "No node reports a lost address or blocked UDP.",
+    "clock": "No node reports a wrong clock.",
+    "progress": "No server reports that its disk or its catalog hangs.",
+}
+"""By subject, the text if there is no trouble."""
+NEWER: Final = Kind("progress", False, "It reports a trouble that this version does not know.", "Run rostra status on that node.")
+
+
+class Sight(Struct, frozen=True):
+    """What is known at the node ``node``. ``members`` are those that the token may see; ``may_see`` says it for any name. ``lack`` is the
+    verdict if no trouble is found but not everything could be seen."""
+
+    node: str
+    processes: Sequence[NodeProcess]
+    members: Sequence[Member]
+    may_see: Callable[[str], bool]
+    lack: Verdict | None
+
+
+def of_troubles(sight: Sight) -> dict[str, Verdict]:
+    """One verdict for each subject. A trouble of another node is at most a warning: it is critical in the status of that node."""
+    living = [each for each in sight.members if each.status is MemberStatus.ALIVE]
+    own = sorted({each for process in sight.processes for each in process.troubles})
+    has_own = bool(sight.processes)  # if so, this node's tag says nothing new, and is a second behind
+    others = sorted(
+        (each, member.name) for member in living if not (has_own and member.name == sight.node) for each in troubles_in(member.tags)
+    )
+    older = sum(not reports_troubles(member.tags) for member in living)
+    note = f" Nodes of an older version, which report nothing: {older:,}." if older else ""
+    return {
+        subject: _found(sight, subject, own, others) or sight.lack or Verdict(State.PASSING, text + note) for subject, text in WELL.items()
+    }
+
+
+def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:
+    texts, kinds, is_critical = [], [], False
+    for each in own:
+        if (kind := KINDS.get(each.kind, NEWER)).subject == subject:
+            details = each.details if not each.about or sight.may_see(each.about) else ""
+            texts.append(f"{sight.node}: {kind.text} {_concerns([each.about], sight)}{details}".strip())
+            kinds.append(kind)
+            is_critical |= kind.is_critical
+    for name in sorted({each.kind for each, _ in others}):
+        if (kind := KINDS.get(name, NEWER)).subject == subject:
+            nodes = _names(node for each, node in others if each.kind == name)
+            texts.append(f"{nodes}: {kind.text} {_concerns((each.about for each, _ in others if each.kind == name), sight)}".strip())
+            kinds.append(kind)
+    if not texts:
+        return None
+    return Verdict(
+        State.CRITICAL if is_critical else State.WARNING, " ".join(texts), " ".join(dict.fromkeys(each.advice for each in kinds))
+    )
+
+
+def _concerns(nodes: Iterable[str], sight: Sight) -> str:
+    names = _names(node for node in nodes if node and sight.may_see(node))
+    return names and f"It concerns {names}. "
+
+
+def _names(nodes: Iterable[str]) -> str:
+    names = sorted(set(nodes))
+    return ", ".join(names[:MOST_NAMES]) + (f" and {len(names) - MOST_NAMES:,} more" if len(names) > MOST_NAMES else "")

@@ -1,0 +1,86 @@
+"""The verdicts about troubles, and the gossip tag that carries them."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, trouble_tag, troubles_in
+from rostra.gateway.console import verdicts
+from rostra.gateway.console.troubles import WELL, Sight, of_troubles
+
+from .test_console_cluster import member, with_tags
+
+ROOT = Path(__file__).parents[4]
+
+
+def judged(*own, members=(), hidden=(), lack=None):
+    processes = [NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)]
+    return of_troubles(Sight("here", processes, members, lambda name: name not in hidden, lack))
+
+
+def not_passing(found):
+    return {subject: verdict.state for subject, verdict in found.items() if verdict.state != "passing"}
+
+
+@pytest.mark.parametrize("name", KINDS)
+def test_each_kind_is_named_here_and_at_every_other_node(name):
+    kind = KINDS[name]
+    here = judged(Trouble(name, details="By 7 s."))
+    assert not_passing(here) == {kind.subject: "critical" if kind.is_critical else "warning"}
+    assert (here[kind.subject].text, here[kind.subject].advice) == (f"here: {kind.text} By 7 s.", kind.advice)
+    there = judged(members=[with_tags("far", trouble=trouble_tag([Trouble(name)]))])
+    assert not_passing(there) == {kind.subject: "warning"}
+    assert there[kind.subject].text == f"far: {kind.text}"
+
+
+def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console():
+    guide = (ROOT / "docs/guides/operate/status.md").read_text().partition("## Troubles")[2].partition("\n## ")[0]
+    rows = re.findall(r"(?m)^\| `(\w+)` \| `(\w+)`, (\w+) \|", guide)
+    assert rows == [(name, kind.subject, "critical" if kind.is_critical else "warning") for name, kind in KINDS.items()]
+    words = (ROOT / "gateway/rostra/gateway/console/static/words.js").read_text()
+    assert all(f'"status.{subject}"' in words for subject in WELL)
+
+
+def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
+    trouble = Trouble("namesake", "web,1:é", "web,1:é is at 10.0.0.1.")
+    reporting = [with_tags("s1", trouble=trouble_tag([trouble]))]
+    assert "It concerns web,1:é." in judged(members=reporting)["identity"].text
+    found = judged(trouble, members=reporting, hidden=[trouble.about])["identity"]
+    assert found.state == "warning"
+    assert "web" not in found.text
+
+
+def test_many_nodes_are_counted():
+    text = judged(members=[with_tags(f"n{number:04}", trouble="clock_off") for number in range(2000)])["clock"].text
+    assert text.startswith("n0000, n0001, n0002 and 1,997 more: ")
+
+
+def test_tags_of_dead_members_and_the_own_old_tag_do_not_count():
+    assert not not_passing(
+        judged(members=[with_tags("far", MemberStatus.FAILED, trouble="clock_off"), with_tags("here", trouble="clock_off")])
+    )
+
+
+@pytest.mark.parametrize("value", ["of_a_later_version", ":", "a:%ff%", ",,b:c:d"])
+def test_a_kind_that_this_version_does_not_know_is_not_well(value):
+    assert not_passing(judged(members=[with_tags("far", trouble=value)])) == {"progress": "warning"}
+
+
+def test_what_could_not_be_seen_is_unknown_but_hides_no_trouble():
+    found = judged(Trouble("clock_off"), lack=verdicts.unanswered("gossip does not answer"))
+    assert not_passing(found) == dict.fromkeys(WELL, "unknown") | {"clock": "warning"}
+
+
+def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():
+    found = judged(members=[with_tags("old", build="0.3.0"), member("new")])["clock"]
+    assert found.state == "passing"
+    assert found.text.endswith("which report nothing: 1.")
+
+
+def test_the_tag_stays_short_and_loses_no_kind():
+    tag = trouble_tag(Trouble(name, "n" * 200) for name in KINDS)
+    assert len(tag) <= MAX_TAG_CHARACTERS
+    assert {each.kind for each in troubles_in({"trouble": tag})} == set(KINDS)
