@@ -1,0 +1,78 @@
+"""A cluster of the last release is upgraded on its data folders, does its daily work, and goes back. Backups pass both ways."""
+
+from __future__ import annotations
+
+import signal
+from pathlib import Path
+
+import pytest
+
+from tests.support.waiting import eventually
+
+from ..cluster.fleet import AGENTS, Fleet, Node
+from ..harness.program import Program, prepared_rostra
+from .previous import NoHistory, last_version, program_of
+
+pytestmark = pytest.mark.process
+
+SOON_S = 60.0
+
+
+def replace(program: Program, *nodes: Node) -> None:
+    for node in nodes:
+        if node.is_up:
+            node.only.send(signal.SIGTERM)
+            assert node.only.wait(SOON_S) == 0, node.output
+    for node in nodes:
+        node.program = program
+        node.bring_back("agent")
+
+
+def work(fleet: Fleet, client: Node, stage: str) -> None:
+    """Services come and go at the client, a lock passes after its delay, and every server has the result."""
+    api = client.api
+    eventually(lambda: api.put(f"/v1/kv/stages/{stage}", stage).status_code == 200, SOON_S, f"{stage}: a key is written")
+    for name in (stage, "passing-by"):
+        api.put("/v1/agent/service/register", {"Name": name, "Port": 80}).raise_for_status()
+    eventually(lambda: "passing-by" in api.get("/v1/catalog/services").json(), SOON_S)
+    api.put("/v1/agent/service/deregister/passing-by").raise_for_status()
+    for _ in range(2):
+        session = eventually(lambda: api.put("/v1/session/create", {"LockDelay": "1s"}).json()["ID"], SOON_S)
+        eventually(lambda session=session: api.put(f"/v1/kv/lock?acquire={session}", stage).json() is True, SOON_S)
+        api.put(f"/v1/session/destroy/{session}").raise_for_status()
+    for server in fleet.servers:
+        eventually(lambda at=server: {stage, "passing-by"} & at.api.get("/v1/catalog/services?stale").json().keys() == {stage}, SOON_S)
+
+
+def test_there_and_back(tmp_path: Path) -> None:
+    try:
+        old, new = program_of(last_version(), tmp_path / "released"), prepared_rostra()
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    fleet = Fleet(tmp_path, AGENTS, block=233)
+    client = fleet.add_client("web-1", "-hcl=leave_on_terminate = false")
+    first, *others = fleet.servers
+    file = str(tmp_path / "backup.snap")
+
+    try:
+        replace(old, *fleet.servers, client)
+        work(fleet, client, "old")
+        assert old.run(tmp_path, "snapshot", "save", f"-http-addr={first.http_address}", file).returncode == 0
+        replace(new, first, client)
+        work(fleet, client, "mixed")
+        eventually(lambda: client.api.get("/v1/console/status").json()["state"] == "passing", SOON_S, "an upgrade can wait for the status")
+        replace(new, *others)
+        work(fleet, client, "new")
+        assert first.api.get("/v1/kv/stages?keys").json() == ["stages/mixed", "stages/new", "stages/old"]
+        first.cli("snapshot", "restore", file)
+        assert first.api.get("/v1/kv/stages?keys").json() == ["stages/old"]
+        work(fleet, client, "restored")
+        first.cli("snapshot", "save", file)
+        replace(old, *fleet.servers, client)
+        work(fleet, client, "back")
+        assert first.api.get("/v1/kv/stages?keys").json() == ["stages/back", "stages/old", "stages/restored"]
+        assert old.run(tmp_path, "snapshot", "restore", f"-http-addr={first.http_address}", file).returncode == 0
+        assert first.api.get("/v1/kv/stages?keys").json() == ["stages/old", "stages/restored"]
+    finally:
+        for node in fleet.nodes.values():
+            node.stop()
