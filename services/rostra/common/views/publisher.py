@@ -60,7 +60,7 @@ class _Watched:
     """Has watchers."""
 
     def __init__(self) -> None:
-        self._listeners: set[Callable[[], None]] = set()
+        self._listeners: dict[Callable[[], None], None] = {}  # in order: that of a set would differ from run to run
 
     @property
     def watched(self) -> bool:
@@ -69,8 +69,8 @@ class _Watched:
 
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
         """Calls ``listener`` when there is more to pull. The listener must not pull during the call. Returns a function that removes it."""
-        self._listeners.add(listener)
-        return lambda: self._listeners.discard(listener)
+        self._listeners[listener] = None
+        return lambda: self._listeners.pop(listener, None)
 
     def _tell(self) -> None:
         for listener in tuple(self._listeners):
@@ -184,7 +184,7 @@ class Publisher(_Watched):
     def copy(self) -> Publisher:
         """Returns a publisher with the same entries and the same past, but without watchers."""
         other = copy.copy(self)
-        other._listeners = set()
+        other._listeners = {}
         other._entries, other._encoded = self._entries.copy(), self._encoded.copy()
         other._ring, other._latest = self._ring.copy(), self._latest.copy()
         return other
