@@ -1,6 +1,13 @@
-"""Formats addresses."""
+"""Formats addresses, and says which networks are private."""
 
 from __future__ import annotations
+
+from typing import Final
+
+PRIVATE_NETWORKS: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
+"""RFC 1918, RFC 6598 and RFC 4193."""
+NOT_PUBLIC_NETWORKS: Final = ("127.0.0.0/8", "::1/128", *PRIVATE_NETWORKS, "169.254.0.0/16", "fe80::/10")
+"""The private networks, and those of one machine or link."""
 
 
 def host_port(host: str, port: int | str) -> str:
