@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import errno
 import grp
+import logging
 import os
 import pwd
 import socket
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -17,6 +18,10 @@ from typing import Any, Final, NamedTuple
 from rostra.common.model.addresses import host_port
 from rostra.errors import AddressTaken, RostraError, Unavailable
 
+log = logging.getLogger("rostra.agent")
+
+ALL_IPV4: Final = "0.0.0.0"  # noqa: S104 (only compared)
+ALL_IPV6: Final = "::"
 UNIX: Final = "unix://"
 """Prefix of an address that is the path of a unix socket."""
 PATH_MAX: Final = 107  # unix(7): sun_path is 108 bytes with its end
@@ -61,6 +66,19 @@ class Ports:
         bind = partial(bind_port, door, address, port, kind, reuse_port=reuse_port)
         return self.open(f"{door} {kind.name} {host_port(address, port)}", bind) if port else bind()
 
+    def implied_port(
+        self, door: str, addresses: Sequence[str], port: int, kind: socket.SocketKind, *, reuse_port: bool = False
+    ) -> socket.socket | None:
+        """The socket for IPv6 beside those of ``addresses``, if they imply one. As it is a socket of its own, no IPv4 client appears with
+        a mapped address. If it cannot be opened, that is only a warning."""
+        if not implies_ipv6(addresses) or not has_ipv6():
+            return None
+        try:
+            return self.port(door, ALL_IPV6, port, kind, reuse_port=reuse_port)
+        except RostraError as error:
+            log.warning("%s; it serves IPv4 only", error)
+            return None
+
     def path(self, door: str, path: str, ownership: Ownership) -> socket.socket:
         """As ``bind_path``."""
         return self.open(f"{door} {path}", partial(bind_path, door, path, ownership))
@@ -81,18 +99,38 @@ class Ports:
 OWN_PORTS: Final = Ports()
 
 
-def bind_port(door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False) -> socket.socket:
-    """Binds a TCP or UDP port, and listens if it is TCP. Raises ``AddressTaken`` or ``Unavailable``, which name ``door``, address and
-    port."""
+def has_ipv6() -> bool:
+    """Whether the kernel has IPv6."""
+    try:
+        socket.socket(socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+def implies_ipv6(addresses: Sequence[str]) -> bool:
+    """Whether a door for clients with these addresses also listens on all IPv6 addresses. As in Consul, ``0.0.0.0`` stands for both
+    versions, unless the list has IPv6 addresses of its own."""
+    return ALL_IPV4 in addresses and not any(":" in address for address in addresses if not address.startswith(UNIX))
+
+
+def bind_port(
+    door: str, address: str, port: int, kind: socket.SocketKind, *, reuse_port: bool = False, with_ipv4: bool = False
+) -> socket.socket:
+    """Binds a TCP or UDP port, and listens if it is TCP. ``with_ipv4``: a socket on ``::`` takes IPv4 too. Raises ``AddressTaken`` or
+    ``Unavailable``, which name ``door``, address and port."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    made = socket.socket(family, kind)
+    try:
+        made = socket.socket(family, kind)
+    except OSError as error:
+        raise refusal(door, host_port(address, port), error) from None
     try:
         if kind is socket.SOCK_STREAM:
             made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if reuse_port:
             made.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         if family == socket.AF_INET6:
-            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not with_ipv4)
         made.bind((address, port))
         if kind is socket.SOCK_STREAM:
             made.listen()  # two processes can bind the port at the same time, but only one can listen

@@ -11,7 +11,7 @@ import ssl
 from typing import Final
 
 from rostra.common.accepting import Listener
-from rostra.common.listening import OWN_PORTS, UNIX, Ports
+from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports
 from rostra.dns.datagram import DatagramDoor
 from rostra.dns.responder import Responder
 from rostra.dns.stream import Connection, Connections
@@ -111,6 +111,19 @@ class Driver:
             secure = self._ports.port("DNS over TLS port", address, settings.tls_port, socket.SOCK_STREAM, reuse_port=settings.reuse_port)
             self.tls_endpoints += ((address, secure.getsockname()[1]),)
             self._unserved.append((secure, settings.tls))
+        if address == ALL_IPV4:
+            self._listen_on_ipv6()
+
+    def _listen_on_ipv6(self) -> None:
+        """Opens what ``0.0.0.0`` implies, with the ports of that address."""
+        settings, port = self._responder.settings, self.endpoints[-1][1]
+        wanted: list[tuple[str, int, socket.SocketKind, ssl.SSLContext | None]]
+        wanted = [("DNS port", port, socket.SOCK_DGRAM, None), ("DNS port", port, socket.SOCK_STREAM, None)]
+        if settings.tls is not None:
+            wanted.append(("DNS over TLS port", self.tls_endpoints[-1][1], socket.SOCK_STREAM, settings.tls))
+        for door, number, kind, tls in wanted:
+            if opened := self._ports.implied_port(door, settings.addresses, number, kind, reuse_port=settings.reuse_port):
+                self._unserved.append((opened, tls))
 
     def _listen_on_path(self, path: str) -> None:
         """Listens on a unix stream socket. Its messages have the same format as over TCP."""

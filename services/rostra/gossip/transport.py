@@ -48,7 +48,12 @@ def _socket(host: str, kind: socket.SocketKind) -> socket.socket:
         family, _, protocol, _, _ = socket.getaddrinfo(host, 0, type=kind, flags=socket.AI_NUMERICHOST | socket.AI_PASSIVE)[0]
     except socket.gaierror:
         raise Unavailable(f"gossip port: cannot listen on {host}: not an IP address") from None
-    created = socket.socket(family, kind, protocol)
+    try:
+        created = socket.socket(family, kind, protocol)
+    except OSError as error:
+        raise Unavailable(f"gossip port: cannot listen on {host}: {error.strerror}") from None
+    if family == socket.AF_INET6:
+        created.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)  # "::" is both versions, whatever the system's default is
     created.setblocking(False)
     return created
 
@@ -106,5 +111,5 @@ def _for_ipv6(udp: socket.socket) -> socket.socket | None:
         return None
     try:
         return _socket("::", socket.SOCK_DGRAM)
-    except (OSError, Unavailable):  # a host without IPv6
+    except Unavailable:  # a host without IPv6
         return None

@@ -66,6 +66,8 @@ class Review(msgspec.Struct, frozen=True):
     """Those of the warnings that say that a setting does nothing."""
     values: Mapping[str, Value]
     """The effective values by path. A setting with a problem has its default."""
+    given: frozenset[str]
+    """The paths that a file, variable or flag sets."""
 
 
 def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
@@ -89,12 +91,11 @@ def review(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None 
     merged = merge(diagnostics.values, is_dev=is_dev)
     extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
     warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
+    given = frozenset(merged.given)
     if diagnostics.problems:
-        return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values)
+        return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
     settings = msgspec.convert(_nested(merged, extra), Settings)
-    return Review(
-        Loaded(settings, warnings, merged.values, merged.origins, frozenset(merged.given)), (), warnings, no_effect, merged.values
-    )
+    return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
 
 
 def source_files(argv: Sequence[str], environ: Mapping[str, str]) -> list[Path]:
@@ -144,12 +145,12 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     check_telemetry(merged, diagnostics)
     settle_http_timeouts(merged)
     settle_console(merged, diagnostics)
-    settle_addresses(merged, machine, diagnostics)
+    tagged = settle_addresses(merged, machine, diagnostics)
     settle_tls(merged, diagnostics)
     public_grpc = settle_public_grpc(merged, diagnostics)
-    warn_of_plaintext(merged, diagnostics)
     check_grpc_protocol(merged, diagnostics)
     settle_access(merged, diagnostics)
+    warn_of_plaintext(merged, diagnostics)
     _check_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]
     heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
@@ -160,6 +161,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         "server.heartbeat_timeout_s": heartbeat * multiplier,
         "server.election_timeout_s": election * multiplier,
         "roles.catalog_by_gossip": by_gossip,
+        "addresses.tagged": tagged,
         "watches": settle_watches(merged, diagnostics),
         **public_grpc,
         **admitted.extra,

@@ -6,11 +6,13 @@ import array
 import fcntl
 import socket
 import struct
+from ipaddress import ip_address, ip_network
 from pathlib import Path
 
 from msgspec import Struct
 
 from rostra.common.config.values import address_family
+from rostra.common.model.addresses import PRIVATE_NETWORKS
 
 SIOCGIFCONF, SIOCGIFFLAGS, SIOCGIFNETMASK = 0x8912, 0x8913, 0x891B  # netdevice(7)
 IFF_UP, IFF_BROADCAST, IFF_LOOPBACK, IFF_POINTOPOINT, IFF_MULTICAST = 0x1, 0x2, 0x8, 0x10, 0x1000
@@ -62,10 +64,7 @@ def this_machine() -> Machine:
 
 def is_private(address: str) -> bool:
     """Whether an address is private."""
-    if ":" in address:
-        return socket.inet_pton(socket.AF_INET6, address)[0] & 0xFE == 0xFC
-    first, second = socket.inet_aton(address)[:2]
-    return first == 10 or (first, second) == (192, 168) or (first == 172 and second & 0xF0 == 16) or (first == 100 and second & 0xC0 == 64)
+    return any(ip_address(address) in ip_network(network) for network in PRIVATE_NETWORKS)
 
 
 def is_local(address: str) -> bool:

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from ipaddress import ip_address, ip_network
 
 from rostra.common.config.key import Key, Kind, Value
 from rostra.common.config.keys import SETTINGS
 from rostra.common.config.machine import Machine, is_unspecified
 from rostra.common.config.merged import Merged
 from rostra.common.config.raw_values import Diagnostics
+from rostra.common.config.settings import Settings
 from rostra.common.config.templates import fill_in
 from rostra.common.config.values import from_text, is_template
-from rostra.common.listening import UNIX, Ownership
+from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
+from rostra.common.model.identity import Identity
 
 _TCP_DOORS = (
     ("dns", "dns", "addresses.dns"),
@@ -24,10 +27,16 @@ _TCP_DOORS = (
     ("serf_wan", "gossip", "serf_wan"),
 )
 """Port, the role that listens on it, and the path of its addresses."""
+_TAGGED = {
+    "lan_ipv4": "advertise_addr_ipv4",
+    "lan_ipv6": "advertise_addr_ipv6",
+    "wan_ipv4": "advertise_addr_wan_ipv4",
+    "wan_ipv6": "advertise_addr_wan_ipv6",
+}
 
 
-def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
-    """Applies all rules for addresses, in the order in which they depend on each other."""
+def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> dict[str, str]:
+    """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
     _fill_templates(merged, machine, diagnostics)
     values = merged.values
     for path in ("serf_lan", "serf_wan"):
@@ -38,10 +47,21 @@ def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics)
     for path in ("addresses.dns", "addresses.http", "addresses.https", "addresses.grpc"):
         if not values[path]:
             merged.derive(path, values["client_addr"], merged.origins["client_addr"])
+    tagged = _tagged(merged, diagnostics)
     if "gossip" in values["roles"]:
         _settle_advertised(merged, machine, diagnostics)
+        _warn_of_other_version(merged, machine, diagnostics)
+    _settle_writers(merged)
     _check_ports(merged, diagnostics)
     _check_sockets(merged, diagnostics)
+    return tagged
+
+
+def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
+    """The address that a port for other agents listens on. ``0.0.0.0`` becomes ``::``, which is both IP versions for these ports, only if
+    the node advertises an IPv6 address. ``identity`` may come from gossip in another process."""
+    advertised = (identity.address, identity.wan_address, *settings.addresses.tagged.values())
+    return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
 
 
 def _fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
@@ -75,14 +95,54 @@ def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics:
         return key.default
 
 
+def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
+    """The addresses that are given for one IP version. That of the LAN counts for the WAN too, unless the WAN has one of that version."""
+    values = merged.values
+    tagged = {}
+    for tag, path in _TAGGED.items():
+        if not (address := values[path]):
+            continue
+        if (":" in address) != path.endswith("ipv6"):
+            diagnostics.problem(merged.origin(path), f"{path}: {address} is an address of the other IP version")
+        elif not is_unspecified(address):
+            tagged[tag] = address
+    wan = values["advertise_addr_wan"]
+    for version in ("ipv4", "ipv6"):
+        if f"lan_{version}" in tagged and not (wan and (":" in wan) == (version == "ipv6")):
+            tagged.setdefault(f"wan_{version}", tagged[f"lan_{version}"])
+    return tagged
+
+
+def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Warns if gossip cannot listen on the IP version of its advertised address. That is no problem, because a gateway may translate."""
+    values = merged.values
+    has_wan = values["server"] and values["ports.serf_wan"] > 0 and values["advertise_addr_wan"] != values["advertise_addr"]
+    for path, listens in (("advertise_addr", "serf_lan"), *([("advertise_addr_wan", "serf_wan")] if has_wan else [])):
+        address, bind = values[path], values[listens]
+        if not address or is_unspecified(address):
+            continue
+        if not is_unspecified(bind) and (":" in bind) != (":" in address):
+            reason = f"gossip listens only on {bind}; set bind_addr to 0.0.0.0 for both IP versions"
+        elif ":" in address and is_unspecified(bind) and not any(":" in one.address for one in machine.addresses):
+            reason = "this machine has no IPv6 address"
+        else:
+            continue
+        diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this one at {address}: {reason}")
+
+
+def _settle_writers(merged: Merged) -> None:
+    """With ``0.0.0.0``, a program that connects to ``localhost`` may come from ``::1``. It may write if ``127.0.0.1`` may."""
+    path, values = "http_config.allow_write_http_from", merged.values
+    ipv4, ipv6 = (any(ip_address(own) in ip_network(network) for network in values[path]) for own in ("127.0.0.1", "::1"))
+    if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{door}"]) for door in ("http", "https", "grpc")):
+        merged.derive(path, (*values[path], "::1/128"), merged.origins[path])
+
+
 def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
     values, bind = merged.values, merged.values["bind_addr"]
     families = ("ipv6", "ipv4") if ":" in bind else ("ipv4", "ipv6")
     by_family = [f"advertise_addr_{family}" for family in families]
     wan_by_family = [f"advertise_addr_wan_{family}" for family in families]
-    for path in (*by_family, *wan_by_family):
-        if values[path] and (":" in values[path]) != path.endswith("ipv6"):
-            diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is an address of the other IP version")
     source = next((path for path in ("advertise_addr", *by_family) if values[path]), "")
     if source:
         merged.derive("advertise_addr", values[source], merged.origins[source])

@@ -13,11 +13,10 @@ from rostra.common.config.key import Value
 from rostra.common.config.machine import is_unspecified
 from rostra.common.config.merged import Merged
 from rostra.common.config.raw_values import Diagnostics
-from rostra.common.listening import UNIX
+from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, implies_ipv6
 
 ORIGIN: Final = "follows the HTTP API"
 REQUEST_RULES: Final = ("http_config.allow_write_http_from", "http_config.block_endpoints")
-_ALL_IPV4, _ALL_IPV6 = "0.0.0.0", "::"  # noqa: S104 (only compared)
 
 
 def settle_public_grpc(merged: Merged, diagnostics: Diagnostics) -> dict[str, Value]:
@@ -61,10 +60,12 @@ def _follow(merged: Merged) -> tuple[list[str], bool]:
     addresses = _narrowed(values["addresses.grpc"], permitted)
     if not addresses:
         return _close(merged, "the HTTP API listens on none of the addresses of client_addr")
+    if implies_ipv6(addresses) and ALL_IPV6 not in permitted:
+        addresses += tuple(dict.fromkeys(address for address in permitted if ":" in address))  # only these, not all of IPv6
     if set(addresses) != set(values["addresses.grpc"]):
         merged.derive("addresses.grpc", addresses, ORIGIN)
         effects.append(f"listens only on {' '.join(addresses)}")
-    refuses_ipv4 = _ALL_IPV6 in addresses and _ALL_IPV4 not in permitted
+    refuses_ipv4 = ALL_IPV6 in addresses and ALL_IPV4 not in permitted
     if refuses_ipv4:
         effects.append("refuses calls of other machines over IPv4")
     effects += [f"obeys {path}" for path in REQUEST_RULES if values[path]]
@@ -102,9 +103,9 @@ def _narrowed(client: Sequence[str], permitted: Sequence[str]) -> tuple[str, ...
     """The addresses of ``client`` on which the HTTP API listens too; if there are none, loopback addresses. The port never moves to
     another address of a network: a firewall may protect only the ports that the operator knows."""
     client = [str(ip_address(address)) for address in client]
-    offered = (*client, _ALL_IPV4) if _ALL_IPV6 in client else client  # unlike HTTP, gRPC takes "::" for both IP versions
+    offered = (*client, ALL_IPV4) if ALL_IPV6 in client else client  # unlike HTTP, gRPC takes "::" for both IP versions
     common = [one for one in (*offered, *permitted) if _covers(offered, one) and _covers(permitted, one)]
-    if _ALL_IPV6 in common and _ALL_IPV4 not in client:
+    if ALL_IPV6 in common and ALL_IPV4 not in client:
         common = [one for one in common if ":" in one]
     common = [one for one in common if one in client or not _covers([other for other in common if other != one], one)]
     return tuple(dict.fromkeys(common or _loopback(permitted) or _loopback(client)))

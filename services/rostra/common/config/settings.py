@@ -39,6 +39,8 @@ class Addresses(Group, frozen=True):
     bind: str
     advertise: str
     advertise_wan: str
+    tagged: dict[str, str]
+    """The addresses that were given for one IP version, by their tags: ``lan_ipv4``, ``wan_ipv6``, ..."""
     serf_lan: str
     serf_wan: str
     client: tuple[str, ...]

@@ -162,11 +162,11 @@ def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def warn_of_plaintext(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Warns of each door that other machines can reach without TLS."""
-    for door, path, address, means in _plaintext_doors(merged):
+    """Warns of each door that other machines can reach without TLS. Must run after ``settle_access``."""
+    for door, path, address, danger in _plaintext_doors(merged):
         host = address.rpartition(":")[0].strip("[]")
         if not is_local(host) or is_unspecified(host):
-            diagnostics.warn(merged.origin(path), f"the {door} at {address} is neither encrypted nor authenticated: {means}")
+            diagnostics.warn(merged.origin(path), f"the {door} at {address} is {danger}")
     if (
         _has_door_for_agents(merged)
         and merged.values["tls.internal_rpc.cert_file"]
@@ -189,17 +189,25 @@ def check_grpc_protocol(merged: Merged, diagnostics: Diagnostics) -> None:
 
 
 def _plaintext_doors(merged: Merged) -> Iterator[tuple[str, str, str, str]]:
-    """Yields the name of a door, the path of its address setting, ``HOST:PORT``, and the consequence."""
+    """Yields the name of a door, the path of its address setting, ``HOST:PORT``, and what is wrong with it."""
     values = merged.values
     has_agents_tls = bool(values["tls.internal_rpc.cert_file"])
-    if values["grpc_addr"] and not has_agents_tls:
-        yield "role door", "grpc_addr", values["grpc_addr"], "anyone who can connect to it has full control of this node"
+    needs_token = values["acl.enabled"] and values["acl.default_policy"] == "deny" and not values["acl.report_only"]
+
+    def danger(of_open_door: str) -> str:
+        if needs_token:
+            return "not encrypted: anyone who can read its traffic gets the tokens that callers send"
+        return f"neither encrypted nor authenticated: anyone who can connect to it {of_open_door}"
+
+    if values["grpc_addr"] and not has_agents_tls:  # access control does not cover consensus and gossip there
+        full_control = "neither encrypted nor authenticated: anyone who can connect to it has full control of this node"
+        yield "role door", "grpc_addr", values["grpc_addr"], full_control
     if "consensus" in values["roles"] and not has_agents_tls:
         address = host_port(values["bind_addr"], values["ports.server"])
-        yield "server port", "bind_addr", address, "anyone who can connect to it can write to the catalog and take part in Raft"
+        yield "server port", "bind_addr", address, danger("can write to the catalog and take part in Raft")
     if "gateway" in values["roles"]:
         for door, name, is_secure in (("HTTP port", "http", False), ("gRPC port", "grpc", bool(values["tls.grpc.cert_file"]))):
             hosts = [host for host in values[f"addresses.{name}"] if not host.startswith(UNIX)]
             for host in hosts if values[f"ports.{name}"] > 0 and not is_secure else ():
                 path = f"addresses.{name}" if f"addresses.{name}" in merged.given else "client_addr"
-                yield door, path, host_port(host, values[f"ports.{name}"]), "anyone who can connect to it can read and write the catalog"
+                yield door, path, host_port(host, values[f"ports.{name}"]), danger("can read and write the catalog")

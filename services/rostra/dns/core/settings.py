@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Mapping
-from ipaddress import IPv4Network, IPv6Network
+from ipaddress import IPv4Network, IPv6Network, ip_network
 from typing import Final
 
 from msgspec import Struct, field
 
 from rostra.common.listening import AS_MADE, Ownership
+from rostra.common.model.addresses import NOT_PUBLIC_NETWORKS
 
 DEFAULT_PORT: Final = 8600
 TEN_YEARS_S: Final = 87600 * 3600.0
@@ -96,16 +97,7 @@ class DnsSettings(Struct, frozen=True):
     """Resolvers for names outside of the domains: ``host`` or ``host:port`` (``[host]:port`` for IPv6)."""
     recursor_timeout_s: float = 2.0
     recursor_strategy: str = "sequential"
-    allow_recursion: tuple[IPv4Network | IPv6Network, ...] = (
-        IPv4Network("127.0.0.0/8"),
-        IPv6Network("::1/128"),
-        IPv4Network("10.0.0.0/8"),
-        IPv4Network("172.16.0.0/12"),
-        IPv4Network("192.168.0.0/16"),
-        IPv4Network("169.254.0.0/16"),
-        IPv6Network("fc00::/7"),
-        IPv6Network("fe80::/10"),
-    )
+    allow_recursion: tuple[IPv4Network | IPv6Network, ...] = tuple(map(ip_network, NOT_PUBLIC_NETWORKS))
     """Networks whose clients may use the recursors. The default has no public addresses, so that no agent is an open resolver."""
 
     edns_size_max: int = 65507

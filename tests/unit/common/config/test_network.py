@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 import pytest
 
+from rostra.common.config import network
 from rostra.common.config.machine import InterfaceAddress, Machine, is_local, is_private, this_machine
+from rostra.common.model.identity import Identity
 
 CLIENT = "-data-dir=/data"
 SEVERAL = Machine(
@@ -144,3 +147,62 @@ def test_this_machine_has_its_loopback_address_and_a_name() -> None:
     machine = this_machine()
     assert ("lo", "127.0.0.1", 8, True) in {(one.interface, one.address, one.prefix, one.is_up) for one in machine.addresses}
     assert machine.host_name
+
+
+BOTH = 'advertise_addr_ipv4 = "10.0.0.2" advertise_addr_ipv6 = "fd00::2"'
+
+
+@pytest.mark.parametrize(
+    ("wan", "tagged"),
+    [
+        ("", {"wan_ipv4": "10.0.0.2", "wan_ipv6": "fd00::2"}),
+        ('advertise_addr_wan = "203.0.113.2"', {"wan_ipv6": "fd00::2"}),
+        ('advertise_addr_wan_ipv4 = "203.0.113.2" advertise_addr_wan_ipv6 = "2001:db8::2"',
+         {"wan_ipv4": "203.0.113.2", "wan_ipv6": "2001:db8::2"}),
+    ],
+)  # fmt: skip
+def test_the_addresses_of_both_ip_versions_are_kept(loaded: Callable[..., Any], wan: str, tagged: dict[str, str]) -> None:
+    addresses = loaded(CLIENT, f"-hcl={BOTH} {wan}").settings.addresses
+    assert addresses.advertise == "10.0.0.2"
+    assert addresses.tagged == {"lan_ipv4": "10.0.0.2", "lan_ipv6": "fd00::2", **tagged}
+
+
+@pytest.mark.parametrize(
+    ("flags", "address", "host"),
+    [
+        ([], "10.0.0.2", "0.0.0.0"),
+        ([], "fd00::2", "::"),
+        ([f"-hcl={BOTH}"], "10.0.0.2", "::"),
+        (["-bind=10.0.0.2", f"-hcl={BOTH}"], "10.0.0.2", "10.0.0.2"),
+    ],
+)
+def test_ports_for_agents_open_ipv6_only_if_it_is_advertised(
+    loaded: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, flags: list[str], address: str, host: str
+) -> None:
+    settings, identity = loaded(CLIENT, *flags).settings, Identity("n", "id", "dc1", address, address)
+    for has_ipv6, expected in ((True, host), (False, settings.addresses.bind)):
+        monkeypatch.setattr(network, "has_ipv6", lambda has_ipv6=has_ipv6: has_ipv6)
+        assert network.host_for_agents(settings.addresses.bind, settings, identity) == expected
+
+
+def test_the_start_says_why_it_does_not_listen_on_what_it_advertises(loaded: Callable[..., Any]) -> None:
+    assert loaded(CLIENT, "-advertise=fd00::1", machine=SEVERAL).warnings == ()
+    (warning,) = loaded(CLIENT, "-advertise=fd00::1", "-bind=10.0.0.1", machine=SEVERAL).warnings
+    assert "cannot reach this one at fd00::1: gossip listens only on 10.0.0.1" in warning
+    (warning,) = loaded(CLIENT, "-advertise=fd00::1", machine=PUBLIC_ONLY).warnings
+    assert warning.endswith("this machine has no IPv6 address")
+
+
+@pytest.mark.parametrize(
+    ("client", "writers", "added"),
+    [("0.0.0.0", "127.0.0.0/8", ("::1/128",)), ("0.0.0.0", "10.0.0.0/8", ()), ("127.0.0.1 ::1", "127.0.0.0/8", ())],
+)
+def test_localhost_may_write_over_the_ipv6_that_is_implied(loaded: Callable[..., Any], client: str, writers: str, added: Any) -> None:
+    settings = loaded("-dev", f"-client={client}", f"-allow-write-http-from={writers}").settings
+    assert settings.http.allow_write_http_from == (writers, *added)
+
+
+@pytest.mark.parametrize(("client", "may"), [("100.64.0.1", True), ("100.127.255.1", True), ("100.128.0.1", False), ("fd00::1", True)])
+def test_private_addresses_may_use_the_recursors(loaded: Callable[..., Any], client: str, may: bool) -> None:
+    assert is_private(client) is may
+    assert any(ip_address(client) in ip_network(each) for each in loaded("-dev").settings.dns.allow_recursion) is may

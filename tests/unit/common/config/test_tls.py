@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -195,3 +196,19 @@ def test_https_listens_where_clients_are_unless_told_otherwise(loaded: Load) -> 
 
 def test_https_and_http_cannot_share_a_port(problems: Load) -> None:
     assert "both 8500" in problems("-dev", f"-hcl={ALL}", "-https-port=8500")[0]
+
+
+@pytest.mark.parametrize(
+    ("flag", "is_open"),
+    [
+        ("-init", False),
+        ('-hcl=acl { enabled = true default_policy = "deny" }', False),
+        ('-hcl=acl_datacenter = "dc1" acl_default_policy = "deny"', False),
+        ("-hcl=acl { enabled = true }", True),
+        ('-hcl=acl { enabled = true default_policy = "deny" report_only = true }', True),
+    ],
+)
+def test_a_door_that_needs_a_token_is_not_called_open(flag: str, is_open: bool, loaded: Load, tmp_path: Path) -> None:
+    warnings = loaded("-server", f"-data-dir={tmp_path}", "-client=0.0.0.0", flag).warnings
+    (warning,) = (each for each in warnings if "the HTTP port at" in each)
+    assert ("can read and write the catalog" in warning, "gets the tokens" in warning) == (is_open, not is_open)

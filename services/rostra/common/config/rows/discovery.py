@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from rostra.common.config.key import Key, Kind, Support
+from rostra.common.model.addresses import NOT_PUBLIC_NETWORKS
 
 WORKS, HARMLESS, REFUSED = Support.WORKS, Support.HARMLESS, Support.REFUSED
 STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DURATION, Kind.STRINGS
 
 OWN_CACHE = "answers always come from the agent's own view, kept fresh by the servers"
 STREAMS = "watches always stream"
-
-PRIVATE_NETWORKS = (
-    "127.0.0.0/8", "::1/128", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "169.254.0.0/16", "fc00::/7", "fe80::/10",
-)  # fmt: skip
 
 QUIRKS = {
     "all_critical_nxdomain": "a service or prepared query without a healthy instance gives NXDOMAIN.",
@@ -87,7 +84,7 @@ DNS = (
         reloadable=True),
     Key(WORKS, "dns_config.recursor_strategy", STRING, "sequential", "Order in which recursors are tried.",
         field="dns.recursor_strategy", choices=("sequential", "random"), reloadable=True),
-    Key(WORKS, "dns_config.allow_recursion", Kind.NETWORKS, PRIVATE_NETWORKS, "Networks whose clients may use the recursors.",
+    Key(WORKS, "dns_config.allow_recursion", Kind.NETWORKS, NOT_PUBLIC_NETWORKS, "Networks whose clients may use the recursors.",
         field="dns.allow_recursion", why="Consul forwards queries from all clients, which makes it an open resolver", reloadable=True),
     Key(WORKS, "dns_config.edns_size_max", INT, 65507, "Most bytes of an answer over UDP, even if the client allows more.",
         field="dns.edns_size_max", minimum=512, maximum=65535, reloadable=True),

@@ -27,18 +27,20 @@ IDENTITY = (
 )  # fmt: skip
 
 ADDRESS_KEYS = (
-    Key(WORKS, "bind_addr", ADDRESS, "0.0.0.0", "Address that gossip and the server port listen on.",  # noqa: S104 - Consul's default
+    Key(WORKS, "bind_addr", ADDRESS, "0.0.0.0",  # noqa: S104 - Consul's default
+        "Address that gossip and the server port listen on; 0.0.0.0 includes IPv6 if the node advertises such an address.",
         flags=("bind",), field="addresses.bind", dev="127.0.0.1"),
-    Key(WORKS, "client_addr", ADDRESSES, ("127.0.0.1",), "Addresses that HTTP, DNS and gRPC listen on, separated by spaces.",
+    Key(WORKS, "client_addr", ADDRESSES, ("127.0.0.1",),
+        "Addresses that HTTP, DNS and gRPC listen on, separated by spaces; 0.0.0.0 includes IPv6 unless an IPv6 address is listed.",
         flags=("client",), field="addresses.client", why=LOOPBACK),
     Key(WORKS, "advertise_addr", ADDRESS, "", "Address for other members; by default the bind address, or the only private address.",
         flags=("advertise",), field="addresses.advertise", why="if there are several private addresses, the operator must choose"),
-    Key(WORKS, "advertise_addr_ipv4", ADDRESS, "", "IPv4 address that is advertised if advertise_addr is not given."),
-    Key(WORKS, "advertise_addr_ipv6", ADDRESS, "", "IPv6 address that is advertised if neither of the two above is given."),
+    Key(WORKS, "advertise_addr_ipv4", ADDRESS, "", "Tagged address lan_ipv4; also the default of advertise_addr."),
+    Key(WORKS, "advertise_addr_ipv6", ADDRESS, "", "Tagged address lan_ipv6, for AAAA records; the next default of advertise_addr."),
     Key(WORKS, "advertise_addr_wan", ADDRESS, "", "Address for WAN members; the advertised address if not given.",
         flags=("advertise-wan",), field="addresses.advertise_wan"),
-    Key(WORKS, "advertise_addr_wan_ipv4", ADDRESS, "", "IPv4 address for WAN members if advertise_addr_wan is not given."),
-    Key(WORKS, "advertise_addr_wan_ipv6", ADDRESS, "", "IPv6 address for WAN members if neither of the two above is given."),
+    Key(WORKS, "advertise_addr_wan_ipv4", ADDRESS, "", "Tagged address wan_ipv4; also the default of advertise_addr_wan."),
+    Key(WORKS, "advertise_addr_wan_ipv6", ADDRESS, "", "Tagged address wan_ipv6; the next default of advertise_addr_wan."),
     Key(WORKS, "serf_lan", ADDRESS, "", "Address that LAN gossip listens on; the bind address if not given.",
         flags=("serf-lan-bind",), field="addresses.serf_lan"),
     Key(WORKS, "serf_wan", ADDRESS, "", "Address that WAN gossip listens on; the bind address if not given.",
