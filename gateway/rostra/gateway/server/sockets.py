@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from rostra.common.accepting import Listener
-from rostra.common.listening import OWN_PORTS, UNIX, Ports
+from rostra.common.listening import ALL_IPV4, OWN_PORTS, UNIX, Ports
 from rostra.common.model.addresses import host_port
 from rostra.errors import AddressTaken
 from rostra.gateway.server.door import Door
@@ -71,12 +71,19 @@ class Sockets:
             path = address.removeprefix(UNIX)
             listener = self._ports.path(f"{kind} socket", path, self._settings.unix_sockets)
             self._paths.append(path)
-        else:
-            listener = self._ports.port(f"{kind} port", address, port, socket.SOCK_STREAM)
-            address = host_port(*listener.getsockname()[:2])
+            self._serve(listener, tls)
+            return address
+        listener = self._ports.port(f"{kind} port", address, port, socket.SOCK_STREAM)
+        host, port = listener.getsockname()[:2]
+        self._serve(listener, tls)
+        addresses = self._settings.http_addresses if tls is None else self._settings.https_addresses
+        if address == ALL_IPV4 and (implied := self._ports.implied_port(f"{kind} port", addresses, port, socket.SOCK_STREAM)):
+            self._serve(implied, tls)
+        return host_port(host, port)
+
+    def _serve(self, listener: socket.socket, tls: ssl.SSLContext | None) -> None:
         connect, limit_s = partial(HttpProtocol, self._door), self._door.limits.tls_handshake_timeout_s
         self._servers.append(Listener("http", listener, connect, refusal=REFUSAL, tls=tls, handshake_timeout_s=limit_s))
-        return address
 
     async def stop(self) -> None:
         """Accepts no more connections, and closes the open ones after their answers."""

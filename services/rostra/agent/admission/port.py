@@ -44,7 +44,7 @@ class AdmissionPort:
         self._callers: collections.Counter[str] = collections.Counter()
 
     async def start(self) -> None:
-        self._listener = bind_port(self.name, self._host, self._port, socket.SOCK_STREAM)
+        self._listener = bind_port(self.name, self._host, self._port, socket.SOCK_STREAM, with_ipv4=True)
 
     async def run(self) -> None:
         assert self._listener is not None
@@ -56,6 +56,7 @@ class AdmissionPort:
                 except OSError:  # the caller is gone, or there is no descriptor
                     await asyncio.sleep(PAUSE_S)
                     continue
+                host = host.removeprefix("::ffff:")
                 if self._callers.total() >= MAX_CONNECTIONS or self._callers[host] >= MAX_OF_HOST:
                     connection.close()
                     _DROPPED.labels("too many").inc()

@@ -10,6 +10,7 @@ from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.admission.renewal import Renewal
 from rostra.agent.assembly import Assembly
 from rostra.common.config import Settings
+from rostra.common.config.network import host_for_agents
 from rostra.common.tls.connector import CertificateNames
 from rostra.common.tls.contexts import server_context
 
@@ -30,7 +31,8 @@ def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
     assert own is not None, "a server that issues certificates has one"
     office = Office(catalog, NodeKeys(settings), CertificateNames.of(assembly.identity.datacenter, settings.dns.domain))
     tls = server_context(own, protocols=(), ask_clients=False)
-    assembly.parts.append(AdmissionPort(settings.addresses.bind, settings.ports.admission, tls, office.answer))
+    host = host_for_agents(settings.addresses.bind, settings, assembly.identity)
+    assembly.parts.append(AdmissionPort(host, settings.ports.admission, tls, office.answer))
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:

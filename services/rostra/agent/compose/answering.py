@@ -130,7 +130,7 @@ def _build_local(assembly: Assembly) -> None:
         name=identity.name,
         address=identity.address,
         id=identity.id,
-        tagged_addresses=tagged_addresses(identity.address, identity.wan_address),
+        tagged_addresses=tagged_addresses(identity.address, identity.wan_address) | settings.addresses.tagged,
         meta={**NO_SEGMENT, **settings.identity.node_meta},
         locality=locality_of(settings.identity.region, settings.identity.zone),
     )

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from rostra.common.access.modes import NODE_TAG
 from rostra.common.config import Settings
+from rostra.common.config.network import host_for_agents
 from rostra.common.config.settings import GossipTiming
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
@@ -67,7 +68,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
     return PoolConfig(
         pool="lan",
         name=identity.name,
-        bind_host=settings.addresses.serf_lan,
+        bind_host=host_for_agents(settings.addresses.serf_lan, settings, identity),
         bind_port=settings.ports.serf_lan,
         advertise_host=identity.address,
         tags=gossip_tags(settings, identity),
@@ -92,7 +93,7 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         lan,
         pool="wan",
         name=f"{identity.name}.{identity.datacenter}",
-        bind_host=settings.addresses.serf_wan,
+        bind_host=host_for_agents(settings.addresses.serf_wan, settings, identity),
         bind_port=settings.ports.serf_wan,
         advertise_host=identity.wan_address,
         timing=_timing(DEV if settings.dev else WAN, gossip.wan, join.reconnect_timeout_wan_s),

@@ -15,6 +15,7 @@ from rostra.agent.node.metrics_port import MetricsPort
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.common.config.machine import is_local, is_unspecified
+from rostra.common.config.network import host_for_agents
 from rostra.common.config.roles import CLIENT_ROLES
 from rostra.common.config.values import ALL_ROLES
 from rostra.common.model.addresses import host_port
@@ -97,7 +98,7 @@ def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: 
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    address = host_port(settings.addresses.bind, settings.ports.server)
+    address = host_port(host_for_agents(settings.addresses.bind, settings, assembly.identity), settings.ports.server)
     return _door(
         assembly, Listener.SERVER_PORT, address, guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens)), here
     )

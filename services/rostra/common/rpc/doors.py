@@ -17,7 +17,7 @@ from typing import Any, Final
 import grpc
 from grpc import aio
 
-from rostra.common.listening import OWN_PORTS, Ownership, Ports, refusal, remove_stale_socket
+from rostra.common.listening import ALL_IPV4, OWN_PORTS, Ownership, Ports, implies_ipv6, refusal, remove_stale_socket
 from rostra.common.rpc.followed_calls import for_call
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, health_handlers
@@ -98,6 +98,8 @@ class Door:
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
         self._server.add_generic_rpc_handlers((_Table(methods, is_public=self._is_public), reflection_handler(handlers.services)))
         for address in self.addresses:
+            if address.startswith(f"{ALL_IPV4}:") and f"[::]{address.removeprefix(ALL_IPV4)}" in self.addresses:
+                continue  # gRPC takes "::" for both IP versions
             try:
                 with self._ports.beside_others(f"{self.name} {address}") as is_shared:
                     self._listen(self._server, address, is_shared=is_shared)
@@ -149,8 +151,9 @@ class Door:
             remove_stale_socket(self.name, address.removeprefix("unix:"))
         elif not is_shared:  # an unrelated process on the same port must be an error; it must not take a part of the connections
             _refuse_taken_port(self.name, address)
+        hosts = [each.rpartition(":")[0] for each in self.addresses if not each.startswith("unix:")]
         try:
-            with only_its_family(address):
+            with contextlib.nullcontext() if self._is_public and implies_ipv6(hosts) else only_its_family(address):
                 if self._credentials is None or address.startswith("unix:"):
                     bound = server.add_insecure_port(to_grpc(address))
                 else:
