@@ -8,12 +8,16 @@ from __future__ import annotations
 
 import os
 import ssl
+import warnings
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Protocol
 
 VERIFY_FLAGS: Final = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 """Every given certificate is a trusted authority, even an intermediate one, as in Consul."""
+_SERVICE_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:DHE+AES:kRSA+AES:3DES:!aNULL:!eNULL:!aDSS:!PSK:!SRP"
+_LEGACY_SERVER_CONNECT: Final = 0x4
+"""OpenSSL's option for servers without RFC 5746. Python names it only from 3.12 on."""
 
 
 class OwnTls(Protocol):
@@ -21,7 +25,7 @@ class OwnTls(Protocol):
 
     server_name: str
 
-    def context(self, *, is_verified: bool, protocols: tuple[str, ...]) -> ssl.SSLContext: ...
+    def context(self, *, is_verified: bool, protocols: tuple[str, ...], checks_name: bool = True) -> ssl.SSLContext: ...
 
 
 def client_context(
@@ -45,6 +49,17 @@ def client_context(
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
     return context
+
+
+def accept_old_services(context: ssl.SSLContext) -> None:
+    """Lets a health check reach the services that Consul's checks reach. With verification, keys need 1,024 bits, and signatures with MD5
+    or SHA-1 are refused; OpenSSL counts the handshake of TLS 1.0 and 1.1 as such a signature. Without verification, nothing is refused."""
+    is_verified = context.verify_mode is not ssl.CERT_NONE
+    context.set_ciphers(f"{_SERVICE_CIPHERS}:@SECLEVEL={int(is_verified)}")
+    context.options |= _LEGACY_SERVER_CONNECT
+    if not is_verified:
+        with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+            context.minimum_version = ssl.TLSVersion.TLSv1
 
 
 def _trust_folder(context: ssl.SSLContext, path: str) -> None:

@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
-from rostra.common.model.catalog import Check, HealthStatus
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service
 from rostra.local.checks.outcome import Outcome, critical, passing
+
+
+def remote_alias_outcome(node: str, service_id: str, records: Sequence[object]) -> Outcome:
+    """Returns the outcome for an alias of another node. ``records`` are what the check's token may read of that node, so a hidden node
+    looks like a missing one."""
+    if not service_id and not any(isinstance(record, Node) for record in records):
+        return critical(f"Node {node} could not be found, or the token of this check may not read it")
+    exists = any(isinstance(record, Service) and record.id == service_id for record in records)
+    return alias_outcome(node, service_id, exists=exists, checks=[record for record in records if isinstance(record, Check)])
 
 
 def alias_outcome(node: str, service_id: str, *, exists: bool, checks: Iterable[Check]) -> Outcome:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import ipaddress
 import os
 import socket
 import ssl
 import threading
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from msgspec import Struct, field
 
-from rostra.common.client_tls import OwnTls, client_context
+from rostra.common.client_tls import OwnTls, accept_old_services, client_context
 from rostra.common.model.addresses import host_port
 
 NEXT_ADDRESS_S: Final = 0.3
@@ -35,6 +37,8 @@ class Tls(Struct, frozen=True):
     verify: bool = True
     server_name: str = ""
     protocols: tuple[str, ...] = ()
+    ca_file: str = ""
+    """Authorities besides those of the system. An unreadable file is ignored."""
     context: ssl.SSLContext | None = None
     """Replaces the context that the dialer would create."""
 
@@ -44,9 +48,11 @@ class Dialer(Struct):
 
     own: OwnTls | None = None
     """The agent's certificate and authorities, if checks use them."""
+    is_strict: bool = False
+    """Refuses old ciphers, versions and keys, as rostra's own connections do. For connections that carry data of the cluster."""
     _lookups: dict[str, asyncio.Future[list[str]]] = field(default_factory=dict)
     _slots: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MAX_LOOKUPS))
-    _contexts: dict[Tls, ssl.SSLContext] = field(default_factory=dict)
+    _contexts: dict[tuple[Tls, bool], ssl.SSLContext] = field(default_factory=dict)
 
     async def addresses(self, host: str) -> list[str]:
         """Returns the IP addresses of ``host``, which may itself be an IP address. Raises ``DialError``."""
@@ -86,23 +92,35 @@ class Dialer(Struct):
         try:
             if tls is None:
                 return await asyncio.open_connection(address, port)
-            name = tls.server_name or (self.own.server_name if self.own is not None else "") or host
-            return await asyncio.open_connection(address, port, ssl=self.context(tls), server_hostname=name)
+            name = (tls.server_name or (self.own.server_name if self.own is not None else "") or host).removesuffix(".")
+            compares_name = tls.verify and "_" in name.partition(".")[0]  # OpenSSL matches no underscore with a wildcard
+            context = self.context(tls, checks_name=not compares_name)
+            reader, writer = await asyncio.open_connection(address, port, ssl=context, server_hostname=name)
         except ssl.SSLError as error:
             raise DialError(reason(error)) from None
         except (OSError, EOFError) as error:
             raise DialError(f"dial tcp {host_port(address, port)}: {reason(error)}") from None
+        if compares_name and not _is_valid_for(writer.get_extra_info("peercert") or {}, name):
+            writer.transport.abort()
+            raise DialError(f"tls: failed to verify certificate: Hostname mismatch, certificate is not valid for '{name}'.")
+        return reader, writer
 
-    def context(self, tls: Tls) -> ssl.SSLContext:
-        """Returns the TLS context for ``tls``, which is created only once."""
+    def context(self, tls: Tls, *, checks_name: bool = True) -> ssl.SSLContext:
+        """Returns the TLS context for ``tls``, which is created only once. Without ``checks_name``, the caller must compare the name."""
         if self.own is not None:
-            return self.own.context(is_verified=tls.verify, protocols=tls.protocols)
+            return self.own.context(is_verified=tls.verify, protocols=tls.protocols, checks_name=checks_name)
         if tls.context is not None:
             return tls.context
-        key = Tls(tls.verify, "", tls.protocols)
+        key = Tls(tls.verify, "", tls.protocols, tls.ca_file), checks_name
         context = self._contexts.get(key)
         if context is None:
             context = self._contexts[key] = client_context(is_verified=tls.verify, protocols=tls.protocols)
+            context.check_hostname = tls.verify and checks_name
+            if not self.is_strict:
+                accept_old_services(context)
+            if tls.ca_file:
+                with contextlib.suppress(OSError):
+                    context.load_verify_locations(tls.ca_file)
         return context
 
     async def _look_up(self, host: str) -> list[str]:
@@ -154,6 +172,15 @@ class Dialer(Struct):
             # getaddrinfo cannot be cancelled. A daemon thread does not delay the end of the process.
             threading.Thread(target=ask, name=f"look-up of {host}", daemon=True).start()
             return await answer
+
+
+def _is_valid_for(certificate: Mapping[str, Any], name: str) -> bool:
+    """Whether a certificate has the name, or a wildcard for its first label (RFC 6125, section 6.4). As in OpenSSL, the common name counts
+    only without DNS names, and a wildcard needs two labels after it."""
+    names = [value for kind, value in certificate.get("subjectAltName", ()) if kind == "DNS"]
+    names = names or [value for part in certificate.get("subject", ()) for kind, value in part if kind == "commonName"]
+    parent = name.lower().partition(".")[2]
+    return any(each.lower() == name.lower() or ("." in parent and each.lower() == f"*.{parent}") for each in names)
 
 
 def _hang_up(attempt: asyncio.Task[Streams]) -> None:

@@ -9,9 +9,7 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from grpc import aio
-from msgspec.structs import replace
 
-from rostra.common.client_tls import client_context
 from rostra.common.model.addresses import host_port
 from rostra.common.model.catalog import CheckDefinition
 from rostra.common.rpc.health import is_serving
@@ -32,7 +30,8 @@ class GrpcCheck:
         self._target = definition.grpc
         self._address, _, self._service = definition.grpc.partition("/")
         self._server_name = definition.tls_server_name
-        self._tls = _tls(definition) if definition.grpc_use_tls else None
+        tls = Tls(not definition.tls_skip_verify, definition.tls_server_name, ("h2",), os.environ.get(AUTHORITIES, ""))
+        self._tls = tls if definition.grpc_use_tls else None
         self._timeout_s = definition.timeout_s or DEFAULT_TIMEOUT_S
         self._dialer = dialer
 
@@ -64,14 +63,3 @@ class GrpcCheck:
             aio.insecure_channel(target, options=[*OPTIONS, authority, ("grpc.http2_scheme", "https")]) as channel,
         ):
             yield channel
-
-
-def _tls(definition: CheckDefinition) -> Tls:
-    tls = Tls(not definition.tls_skip_verify, definition.tls_server_name, ("h2",))
-    authorities = os.environ.get(AUTHORITIES)
-    if not authorities or not tls.verify:
-        return tls
-    context = client_context(protocols=tls.protocols)
-    with contextlib.suppress(OSError):  # grpc ignores an unreadable file too
-        context.load_verify_locations(authorities)
-    return replace(tls, context=context)

@@ -32,7 +32,6 @@ class HttpCheck:
     def __init__(self, definition: CheckDefinition, dialer: Dialer, output_max_size: int) -> None:
         self._url = definition.http
         self._shown_url = shown_url(definition.http)
-        self._host = definition.http.partition("://")[2].partition("/")[0]
         self._method = definition.method.upper() or "GET"
         self._headers = definition.header
         self._body = definition.body.encode()
@@ -85,7 +84,7 @@ class HttpCheck:
         if not parts.hostname:
             raise ExchangeError("http: no Host in request URL")
         tls = self._tls if parts.scheme == "https" else None
-        fields = _headers(parts, self._headers, is_first_host=parts.netloc == self._host)
+        fields = _headers(parts, self._headers, is_first_host=_host_of(parts) == _host_of(urlsplit(self._url)))
         request = request_bytes(method, _target(parts), fields, body)
         streams = await self._dialer.connect(parts.hostname, parts.port or PORTS[parts.scheme], tls)
         await exchange(streams, request, response, wants_body=lambda: method != "HEAD" and not self._is_followed(response))
@@ -98,6 +97,11 @@ def status_of(code: int) -> HealthStatus:
     if 200 <= code <= 299:
         return HealthStatus.PASSING
     return HealthStatus.WARNING if code == TOO_MANY_REQUESTS else HealthStatus.CRITICAL
+
+
+def _host_of(parts: SplitResult) -> tuple[str | None, int | None]:
+    """Host and port, however the URL spells them. The port is None if it is that of the scheme."""
+    return parts.hostname, None if parts.port == PORTS[parts.scheme] else parts.port
 
 
 def _target(parts: SplitResult) -> str:

@@ -16,7 +16,7 @@ PROBE: Final = b"rostra health check"
 
 
 class UdpCheck:
-    """Sends one datagram and waits for an answer or an error."""
+    """Sends one datagram and waits for an answer or an error. After an error, tries the next address of the host."""
 
     def __init__(self, definition: CheckDefinition, dialer: Dialer) -> None:
         self._address = definition.udp
@@ -24,18 +24,27 @@ class UdpCheck:
         self._dialer = dialer
 
     async def run(self) -> Outcome:
+        deadline = asyncio.get_running_loop().time() + self._timeout_s
         try:
-            async with asyncio.timeout(self._timeout_s):
-                host, port = split_address(self._address, "udp")
-                address = (await self._dialer.addresses(host))[0]
-                await _exchange(address, port)
+            host, port = split_address(self._address, "udp")
+            async with asyncio.timeout_at(deadline):
+                addresses = await self._dialer.addresses(host)
         except DialError as error:
             return critical(str(error).replace("dial tcp", "dial udp"))
         except TimeoutError:
-            pass
-        except OSError as error:
-            return critical(f"read udp {host_port(address, port)}: {reason(error)}")
-        return passing(f"UDP connect {self._address}: Success")
+            return critical(f"dial udp: lookup {host}: i/o timeout")
+        failures = []
+        for address in addresses:
+            try:
+                async with asyncio.timeout_at(deadline):
+                    await _exchange(address, port)
+            except TimeoutError:
+                pass
+            except OSError as error:
+                failures.append(f"read udp {host_port(address, port)}: {reason(error)}")
+                continue
+            return passing(f"UDP connect {self._address}: Success")
+        return critical(failures[0])
 
 
 class _Waiter(asyncio.DatagramProtocol):

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import NameOID
 
 
@@ -26,8 +26,8 @@ def old_certificate(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Pat
     return make_certificate(tmp_path_factory.mktemp("old-tls"), "elsewhere.example", valid_until_days=-30)
 
 
-def make_certificate(folder: Path, host: str, *, valid_until_days: int) -> tuple[Path, Path]:
-    key = ec.generate_private_key(ec.SECP256R1())
+def make_certificate(folder: Path, host: str, *, valid_until_days: int, rsa_bits: int = 0) -> tuple[Path, Path]:
+    key = rsa.generate_private_key(65537, rsa_bits) if rsa_bits else ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, host)])
     names: list[x509.GeneralName] = [x509.DNSName(host)]
     if host == "localhost":

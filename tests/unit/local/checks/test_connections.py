@@ -212,6 +212,20 @@ async def test_udp_is_critical_when_the_host_says_that_nobody_is_there() -> None
     assert (await udp("127.0.0.1")).output == "dial udp: address 127.0.0.1: missing port in address"
 
 
+async def test_udp_tries_every_address_of_a_name(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def addresses(_: Dialer, host: str) -> list[str]:
+        if host == "hangs":
+            await asyncio.Event().wait()
+        return ["127.0.0.2", "127.0.0.1"]
+
+    monkeypatch.setattr(Dialer, "addresses", addresses)
+    transport, protocol = await asyncio.get_running_loop().create_datagram_endpoint(lambda: Udp(b"any"), local_addr=("127.0.0.1", 0))
+    with contextlib.closing(transport):
+        assert (await udp(f"both:{transport.get_extra_info('sockname')[1]}")).status is PASSING
+    assert protocol.seen == [PROBE]
+    assert await udp("hangs:53", 0.01) == Outcome(CRITICAL, "dial udp: lookup hangs: i/o timeout")
+
+
 # HTTP/2 ping
 
 

@@ -281,3 +281,14 @@ async def test_tls_with_one_who_does_not_speak_it_is_critical() -> None:
     async with answering(OK) as port:
         outcome = await check(f"https://127.0.0.1:{port}/", timeout_s=1.0)
         assert outcome.status is CRITICAL
+
+
+@pytest.mark.parametrize("url", ["http://127.0.0.1:{}?probe=1", "http://127.0.0.1:{}#part", "HTTP://user@LOCALHOST:{}?next=/away"])
+async def test_the_first_host_gets_the_credentials_however_the_url_spells_it(url: str) -> None:
+    def answer(request: bytes) -> bytes:
+        if b"/away" in request.partition(b"\r\n")[0]:
+            return b"HTTP/1.1 302 Found\r\nLocation: http://localhost:%d/\r\nContent-Length: 0\r\n\r\n" % port
+        return OK if b"Authorization: Bearer x\r\n" in request else b"HTTP/1.1 401 No\r\nContent-Length: 0\r\n\r\n"
+
+    async with answering(answer) as port:
+        assert (await check(url.format(port), header={"Authorization": ("Bearer x",)})).status is PASSING
