@@ -13,13 +13,13 @@ from msgspec import Struct
 from prometheus_client import Counter, Gauge
 
 from rostra.common.client_tls import OwnTls
-from rostra.common.model.catalog import Check, CheckDefinition, Service
+from rostra.common.model.catalog import Check, CheckDefinition
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
 from rostra.common.views.reader import Reader, Reading
 from rostra.errors import RostraError
-from rostra.local.checks.alias import alias_outcome
+from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
@@ -154,11 +154,8 @@ class CheckRuns:
             try:
                 with acting_for(self._token_of(check_id)):
                     (view,) = (await self._reader.read(topics, Consistency.STALE)).views
-                    values = view.values()
-                    exists = any(isinstance(value, Service) and value.id == target.alias_service for value in values)
-                    checks = [value for value in values if isinstance(value, Check)]
                     if self._checks.get(check_id) is entry:
-                        self._followed(check_id, alias_outcome(target.alias_node, target.alias_service, exists=exists, checks=checks))
+                        self._followed(check_id, remote_alias_outcome(target.alias_node, target.alias_service, view.values()))
                     await self._reader.wait(topics, partial(_has_moved, view.index), timeout_s=WATCH_S)
             except RostraError as error:
                 log.debug("alias cannot be followed", extra={"check": check_id, "reason": error})

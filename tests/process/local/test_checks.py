@@ -145,7 +145,7 @@ def test_an_alias_follows_a_service_of_another_node(node: Deployment) -> None:
         check = {"CheckID": "c", "Name": "c", "ServiceID": "far", "Status": status, "Output": "as it is"}
         node.api.register("elsewhere", "127.0.0.9", Service={"Service": "far"}, Check=check)
 
-    with removed(node, "check/deregister/al"):
+    with removed(node, "check/deregister/al"), removed(node, "check/deregister/of-node"):
         try:
             other("warning")
             answer = node.api.put("/v1/agent/check/register", {"Name": "al", "AliasNode": "elsewhere", "AliasService": "far"})
@@ -154,8 +154,11 @@ def test_an_alias_follows_a_service_of_another_node(node: Deployment) -> None:
             assert outputs(node)["al"] == 'Aliased check "c" failing: as it is'
             other("passing")
             eventually(lambda: statuses(node)["al"] == "passing", 5.0)
+            assert node.api.put("/v1/agent/check/register", {"Name": "of-node", "AliasNode": "elsewhere"}).status_code == 200
+            eventually(lambda: outputs(node).get("of-node") == "No checks found.", 5.0)
         finally:
             node.api.deregister("elsewhere")
+        eventually(lambda: statuses(node)["of-node"] == "critical", 5.0)
         eventually(lambda: outputs(node)["al"] == "Service far could not be found on node elsewhere", 5.0)
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Service
+from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, Value
 from rostra.common.views.reader import Reader
@@ -178,6 +178,17 @@ async def test_an_alias_follows_another_node_by_the_views(bench: Bench) -> None:
         'Aliased check "w" failing: hmm',
         "No checks found.",
     ]
+
+
+async def test_an_alias_of_a_node_that_is_not_there_is_critical(bench: Bench) -> None:
+    bench.runs.follow("al", check("al", CheckDefinition(alias_node="n2")), 4096)
+    await bench.until(lambda: bench.count("al") == 1)
+    bench.views.set(Node("n2", "10.0.0.2"))
+    await bench.until(lambda: bench.count("al") == 2)
+    bench.views.set()
+    await bench.until(lambda: bench.count("al") == 3)
+    missing = Outcome(HealthStatus.CRITICAL, "Node n2 could not be found, or the token of this check may not read it")
+    assert [outcome for _, outcome in bench.results] == [missing, passing("No checks found."), missing]
 
 
 async def test_an_alias_that_is_removed_is_not_followed_any_more(bench: Bench) -> None:

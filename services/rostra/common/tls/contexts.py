@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.common.client_tls import client_context
+from rostra.common.client_tls import accept_old_services, client_context
 from rostra.common.config.cipher_suites import openssl_names
 from rostra.common.tls.certificates import Certificates
 from rostra.common.tls.material import Material
@@ -64,21 +64,23 @@ class AgentTls:
         self.server_name = server_name
         self._certificates = certificates
         self._material = certificates.material
-        self._contexts: dict[tuple[bool, tuple[str, ...]], ssl.SSLContext] = {}
+        self._contexts: dict[tuple[bool, tuple[str, ...], bool], ssl.SSLContext] = {}
 
-    def context(self, *, is_verified: bool, protocols: tuple[str, ...]) -> ssl.SSLContext:
+    def context(self, *, is_verified: bool, protocols: tuple[str, ...], checks_name: bool = True) -> ssl.SSLContext:
         """Returns the same context until the certificates change."""
         material = self._certificates.material
         if material is not self._material:
             self._material, self._contexts = material, {}
-        if (is_verified, protocols) not in self._contexts:
+        if (is_verified, protocols, checks_name) not in self._contexts:
             context = client_context(
                 is_verified=is_verified, authorities=material.authorities.decode("ascii", "ignore"), protocols=protocols
             )
+            context.check_hostname = is_verified and checks_name
+            accept_old_services(context)
             _restrict(context, self._certificates)
             show(context, material)
-            self._contexts[is_verified, protocols] = context
-        return self._contexts[is_verified, protocols]
+            self._contexts[is_verified, protocols, checks_name] = context
+        return self._contexts[is_verified, protocols, checks_name]
 
 
 def peer_check_context(material: Material | None) -> ssl.SSLContext:

@@ -47,7 +47,7 @@ class Watches:
     def __init__(self, plans: Sequence[Plan], connect: Connect) -> None:
         self._plans = plans
         self._connect = connect
-        self._dialer = Dialer()
+        self._dialer = Dialer(is_strict=True)
         self._reloaded = asyncio.Event()
         self._handlers: dict[Plan, asyncio.Task[None]] = {}
 
