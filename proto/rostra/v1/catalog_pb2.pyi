@@ -1477,6 +1477,66 @@ class AuthorizeOperationResponse(_message.Message):
 Global___AuthorizeOperationResponse: _TypeAlias = AuthorizeOperationResponse  # noqa: Y015
 
 @_typing.final
+class MirrorKeyChangeRequest(_message.Message):
+    """MirrorKeyChangeRequest names a change of a gossip key. It never has the key."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    ACTION_FIELD_NUMBER: _builtins.int
+    KEY_DIGEST_FIELD_NUMBER: _builtins.int
+    RELAY_FACTOR_FIELD_NUMBER: _builtins.int
+    action: _gossip_pb2.KeyAction.ValueType
+    """What was done. Unspecified: nothing happens, which shows whether the server has this method."""
+    key_digest: _builtins.bytes
+    """SHA-256 of the key."""
+    relay_factor: _builtins.int
+    """Number of members through which each answer is also relayed, 0 to 5."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Request ID, deadline, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        action: _gossip_pb2.KeyAction.ValueType = ...,
+        key_digest: _builtins.bytes = ...,
+        relay_factor: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "header", b"header", "key_digest", b"key_digest", "relay_factor", b"relay_factor"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirrorKeyChangeRequest: _TypeAlias = MirrorKeyChangeRequest  # noqa: Y015
+
+@_typing.final
+class MirrorKeyChangeResponse(_message.Message):
+    """MirrorKeyChangeResponse has the result in the WAN pool."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def result(self) -> _gossip_pb2.ChangeKeyResponse:
+        """Empty if there was nothing to do."""
+
+    def __init__(
+        self,
+        *,
+        result: _gossip_pb2.ChangeKeyResponse | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MirrorKeyChangeResponse: _TypeAlias = MirrorKeyChangeResponse  # noqa: Y015
+
+@_typing.final
 class UpdateCoordinateRequest(_message.Message):
     """UpdateCoordinateRequest sets the coordinate of a node."""
 

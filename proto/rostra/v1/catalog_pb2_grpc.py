@@ -86,6 +86,11 @@ class CatalogServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.FromString,
                 _registered_method=True)
+        self.MirrorKeyChange = channel.unary_unary(
+                '/rostra.v1.CatalogService/MirrorKeyChange',
+                request_serializer=rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeResponse.FromString,
+                _registered_method=True)
         self.UpdateCoordinate = channel.unary_unary(
                 '/rostra.v1.CatalogService/UpdateCoordinate',
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.UpdateCoordinateRequest.SerializeToString,
@@ -202,6 +207,14 @@ class CatalogServiceServicer(object):
     def AuthorizeOperation(self, request, context):
         """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
         changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def MirrorKeyChange(self, request, context):
+        """MirrorKeyChange repeats in the WAN pool what a client agent has done with a gossip key in the LAN pool. FAILED_PRECONDITION if the
+        server's own LAN keyring does not show that change. It needs keyring:write and a server, but no leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -326,6 +339,11 @@ def add_CatalogServiceServicer_to_server(servicer, server):
                     servicer.AuthorizeOperation,
                     request_deserializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.SerializeToString,
+            ),
+            'MirrorKeyChange': grpc.unary_unary_rpc_method_handler(
+                    servicer.MirrorKeyChange,
+                    request_deserializer=rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeResponse.SerializeToString,
             ),
             'UpdateCoordinate': grpc.unary_unary_rpc_method_handler(
                     servicer.UpdateCoordinate,
@@ -623,6 +641,33 @@ class CatalogService(object):
             '/rostra.v1.CatalogService/AuthorizeOperation',
             rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationRequest.SerializeToString,
             rostra_dot_v1_dot_catalog__pb2.AuthorizeOperationResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def MirrorKeyChange(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.CatalogService/MirrorKeyChange',
+            rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeRequest.SerializeToString,
+            rostra_dot_v1_dot_catalog__pb2.MirrorKeyChangeResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -55,6 +55,10 @@ class CatalogServiceStub:
     """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
     changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
     """
+    MirrorKeyChange: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.MirrorKeyChangeRequest, _catalog_pb2.MirrorKeyChangeResponse]
+    """MirrorKeyChange repeats in the WAN pool what a client agent has done with a gossip key in the LAN pool. FAILED_PRECONDITION if the
+    server's own LAN keyring does not show that change. It needs keyring:write and a server, but no leader.
+    """
     UpdateCoordinate: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.UpdateCoordinateRequest, _catalog_pb2.UpdateCoordinateResponse]
     """UpdateCoordinate sets the coordinate of a node that is not a gossip member, as a monitoring program measured it. If the node is not
     registered, nothing happens, without an error. The coordinate stays until the node is removed.
@@ -106,6 +110,10 @@ class CatalogServiceAsyncStub(CatalogServiceStub):
     AuthorizeOperation: _aio.UnaryUnaryMultiCallable[_catalog_pb2.AuthorizeOperationRequest, _catalog_pb2.AuthorizeOperationResponse]  # type: ignore[assignment]
     """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
     changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+    """
+    MirrorKeyChange: _aio.UnaryUnaryMultiCallable[_catalog_pb2.MirrorKeyChangeRequest, _catalog_pb2.MirrorKeyChangeResponse]  # type: ignore[assignment]
+    """MirrorKeyChange repeats in the WAN pool what a client agent has done with a gossip key in the LAN pool. FAILED_PRECONDITION if the
+    server's own LAN keyring does not show that change. It needs keyring:write and a server, but no leader.
     """
     UpdateCoordinate: _aio.UnaryUnaryMultiCallable[_catalog_pb2.UpdateCoordinateRequest, _catalog_pb2.UpdateCoordinateResponse]  # type: ignore[assignment]
     """UpdateCoordinate sets the coordinate of a node that is not a gossip member, as a monitoring program measured it. If the node is not
@@ -209,6 +217,16 @@ class CatalogServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_catalog_pb2.AuthorizeOperationResponse, _abc.Awaitable[_catalog_pb2.AuthorizeOperationResponse]]:
         """AuthorizeOperation judges an operation that an agent does through gossip, and records it in the audit log unless it only reads. It
         changes nothing. PERMISSION_DENIED if the token lacks the right. It needs a server, but no leader.
+        """
+
+    @_abc_1.abstractmethod
+    def MirrorKeyChange(
+        self,
+        request: _catalog_pb2.MirrorKeyChangeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_catalog_pb2.MirrorKeyChangeResponse, _abc.Awaitable[_catalog_pb2.MirrorKeyChangeResponse]]:
+        """MirrorKeyChange repeats in the WAN pool what a client agent has done with a gossip key in the LAN pool. FAILED_PRECONDITION if the
+        server's own LAN keyring does not show that change. It needs keyring:write and a server, but no leader.
         """
 
     @_abc_1.abstractmethod

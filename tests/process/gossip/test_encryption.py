@@ -59,11 +59,24 @@ def test_a_change_that_a_member_cannot_follow_fails_and_names_it(agents: Agents)
     assert "s1: the primary key cannot be removed" in said
     client = agents.start("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}")
     server.sees(c1="alive")
-    code, said = client.try_cli("keyring", f"-install={OTHER}")
-    assert code == 1
-    assert "ask a server" in said
+    for change in (f"-remove={OLD}", f"-use={OTHER}"):
+        code, said = client.try_cli("keyring", change)
+        assert code == 1
+        assert "dc1 (LAN) error: 2/2 nodes reported failure" in said
+        assert "the WAN pool stays as it is" in said
     assert f"{OLD} [2/2]" in client.cli("keyring", "-list")
     assert OTHER not in server.cli("keyring", "-list")
+
+
+def test_a_client_agent_changes_the_keys_of_both_pools(agents: Agents) -> None:
+    server = agents.server("s1", f"-encrypt={OLD}", PATIENT)
+    client = agents.start("c1", f"-encrypt={OLD}", f"-retry-join={server.lan}", PATIENT)
+    client.sees(s1="alive")
+    steps = {f"-install={OTHER}": [OLD, OTHER], f"-use={OTHER}": [OTHER, OLD], f"-remove={OLD}": [OTHER]}
+    for change, keys in steps.items():
+        for _ in range(2):
+            client.cli("keyring", change)
+            assert [json.loads(file.read_text()) for file in (keyring(client), keyring(server), keyring(server, "wan"))] == [keys] * 3
 
 
 def test_who_is_not_encrypted_stays_outside_and_is_counted(agents: Agents) -> None:

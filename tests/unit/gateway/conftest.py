@@ -150,7 +150,7 @@ class World:
             raft=self.raft,
             dns=SimpleNamespace(query_for=self.dns.query_for, explain=self.explanations.explain),
             datacenters=self.datacenters,
-            catalog=SmallClient(self.raft, self.autopilot, self.coordinates, self.events),
+            catalog=SmallClient(self.raft, self.autopilot, self.coordinates, self.events, self.gossip),
             snapshots=SmallClient(self.snapshots),
             events=self.events,
             keys=self.keys,

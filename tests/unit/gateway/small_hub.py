@@ -252,6 +252,10 @@ class SmallGossip:
         self._answer_for_keys(action.name.lower(), key, pool, relay_factor)
         return KeyChange(2, 2 - len(self.key_errors), self.key_errors)
 
+    async def mirror_key_change(self, action: KeyAction | None, key: bytes = b"", *, relay_factor: int = 0) -> KeyChange:
+        """What a server does for a client agent."""
+        return await self.change_key(action, key, "wan", relay_factor=relay_factor) if action else KeyChange(0, 0, {})
+
     def _answer_for_keys(self, action: str, key: bytes, pool: str, relay_factor: int) -> None:
         if not self.keys:
             raise BadRequest("the pool is not encrypted")

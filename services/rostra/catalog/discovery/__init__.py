@@ -3,6 +3,7 @@
 ``servicer``               CatalogService: one call for each read or write
 ``reads``                  the answers to single reads; pure
 ``inventory``              counts over all instances; pure
+``wan_keys``               gossip keys of the WAN pool, for client agents
 ``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure
 ``maintenance_servicer``   MaintenanceService: maintenance of any node; ``maintenance_orders`` wait for its agent
 """

@@ -9,6 +9,7 @@ from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery import reads as queries
 from rostra.catalog.discovery.inventory import MESH_KINDS, Inventory, count_usage
+from rostra.catalog.discovery.wan_keys import mirror_key_change
 from rostra.catalog.serving.agreement import ServerAgreement
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.audit_log import Recording
@@ -44,12 +45,12 @@ from rostra.common.model.proto import (
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.role_clients.consensus import ConsensusClient, RaftMember, configuration_to_proto
-from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.gossip import GossipClient, KeyAction
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.common.telemetry.dns_names import warn_about_dns_names
 from rostra.errors import BadRequest, Unsupported
-from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2
+from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2, gossip_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 MAX_ANSWER_BYTES: Final = (1 << 20) - 1024
@@ -148,6 +149,16 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             (await self._reads.caller(request.header, consistency)).require(*operation.right)
             recording.outcome = CommandOutcome(0)
         return catalog_pb2.AuthorizeOperationResponse()
+
+    async def MirrorKeyChange(self, request: catalog_pb2.MirrorKeyChangeRequest, context: Any) -> catalog_pb2.MirrorKeyChangeResponse:
+        (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.KEYRING, Level.WRITE)
+        if not request.action:
+            return catalog_pb2.MirrorKeyChangeResponse()
+        if request.action not in {action.value for action in KeyAction}:
+            raise BadRequest(f"action {request.action} is not one that this version knows", field="action")
+        done = await mirror_key_change(self._gossip, KeyAction(request.action), request.key_digest, request.relay_factor)
+        result = gossip_pb2.ChangeKeyResponse(members=done.members, responses=done.responses, errors=done.errors)
+        return catalog_pb2.MirrorKeyChangeResponse(result=result)
 
     @in_any_datacenter(CatalogServiceStub)
     async def UpdateCoordinate(self, request: catalog_pb2.UpdateCoordinateRequest, context: Any) -> catalog_pb2.UpdateCoordinateResponse:

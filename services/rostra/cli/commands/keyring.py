@@ -27,8 +27,8 @@ def run(arguments: Sequence[str]) -> int:
         """
         Shows and changes the keys of gossip encryption, on all members of both pools at once.
         To change keys without losing a member: -install the new key, -use it, -remove the
-        old one, each once -list shows that every member has followed. Changes are asked of a
-        server. Exit code 0 means that every member has answered, and agreed.
+        old one, each once -list shows that every member has followed. A client agent lists
+        only its LAN pool. Exit code 0 means that every member has answered, and agreed.
         """,
     )
     add_http_flags(parser)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from hashlib import sha256
 from typing import Final, Generic, TypeVar
 
 from msgspec import Struct
@@ -31,7 +32,8 @@ from rostra.common.model.proto import (
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.calls import Repeat, ServerClient
 from rostra.common.role_clients.consensus import configuration_from_proto
-from rostra.v1 import catalog_pb2, common_pb2, raft_pb2
+from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange
+from rostra.v1 import catalog_pb2, common_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 T = TypeVar("T")
@@ -136,6 +138,14 @@ class CatalogClient(ServerClient):
         """Raises ``PermissionDenied`` if the token of the present task may not do the operation. ``member`` is the one that it is about."""
         request = catalog_pb2.AuthorizeOperationRequest(operation=catalog_pb2.GossipOperation.ValueType(operation.value), member=member)
         await self._call("AuthorizeOperation", request, Repeat.AT_EACH_SERVER, request_id=request_id, timeout_s=timeout_s)
+
+    async def mirror_key_change(self, action: KeyAction | None, key: bytes = b"", *, relay_factor: int = 0) -> KeyChange:
+        """Has a server repeat in the WAN pool what was done with the key in the LAN pool. Without ``action`` nothing happens. Raises
+        ``Unsupported`` if the server is too old."""
+        number = gossip_pb2.KeyAction.ValueType(action.value if action else 0)
+        request = catalog_pb2.MirrorKeyChangeRequest(action=number, key_digest=sha256(key).digest(), relay_factor=relay_factor)
+        done = (await self._call("MirrorKeyChange", request, Repeat.AT_EACH_SERVER, wait_s=KEYS_TIMEOUT_S if action else 0.0)).result
+        return KeyChange(done.members, done.responses, dict(done.errors))
 
     async def fire_event(self, event: Event) -> int:
         """Sends a user event to every agent of the datacenter. Returns its Lamport time. An agent keeps a repeated event once."""

@@ -153,6 +153,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "RemoveServer": _everywhere(Token("operator:write"), "DELETE /v1/operator/raft/peer", OPERATOR),
         "HandOverLeadership": _everywhere(Token("operator:write"), "POST /v1/operator/raft/transfer-leader", OPERATOR),
         "AuthorizeOperation": _everywhere(Token("keyring:read"), "PUT /v1/operator/keyring, PUT /v1/agent/force-leave/*", OPERATOR),
+        "MirrorKeyChange": Row(None, Token("keyring:write"), Token("keyring:write"), operation=OPERATOR),
         "UpdateCoordinate": _everywhere(Token("node:write"), "PUT /v1/coordinate/update", WRITE),
         "ListNodeCoordinates": _everywhere(Token("node:read"), "GET /v1/coordinate/nodes"),
         "FireEvent": _everywhere(Token("event:write"), "PUT /v1/event/fire/*", WRITE),

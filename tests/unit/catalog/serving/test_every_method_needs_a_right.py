@@ -75,6 +75,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "RemoveServer": {"id": {"node_id": "id-b", "store_id": "store"}},
     "HandOverLeadership": {"node_id": "id-b"},
     "AuthorizeOperation": {"operation": catalog_pb2.GOSSIP_OPERATION_LIST_KEYS},
+    "MirrorKeyChange": {},
     "UpdateCoordinate": {"update": {"node": "n1", "coordinate": {"vec": [0.0] * 8, "error": 1.5, "height": 1e-5}}},
     "ListNodeCoordinates": {"told_only": True},
     "FireEvent": {"event": {"name": "deploy", "id": SESSION}},
@@ -129,7 +130,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "ListAclRecords": {"kind": acl_pb2.ACL_KIND_TOKEN},
 }
 """The requests that show or change something if the caller may."""
-ELSEWHERE = {"AuthorizeOperation", "RemoveServer", "RenewSessions"}
+ELSEWHERE = {"AuthorizeOperation", "MirrorKeyChange", "RemoveServer", "RenewSessions"}
 """What they do is seen neither in the answer nor in the log."""
 NOT_RECORDS = {"hides", "hides_authors", "hides_keys", "meta", "index", "present", "more", "position", "now_ms", "reaches_ms", "time_ms"}
 
