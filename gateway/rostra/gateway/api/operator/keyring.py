@@ -83,13 +83,22 @@ class KeyringEndpoints(Subject):
         return self._json(request, records)
 
     async def change(self, action: KeyAction, request: Request) -> Answer:
+        """A client agent changes the LAN pool itself. Then a server repeats that in the WAN pool."""
         key, factor = _key(request.body), _relay_factor(request.parameters)
         if _local_only(request.parameters):
             raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
         await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
-        if not (await self._backends.gossip.get_status()).identity.server:
-            raise Unsupported("keys are changed in both gossip pools at once, but a client agent is only in one: ask a server")
-        await self._in_each(await self._pools(), lambda pool: self._backends.gossip.change_key(action, key, pool, relay_factor=factor))
+        gossip, catalog = self._backends.gossip, self._backends.catalog
+        if (await gossip.get_status()).identity.server:
+            await self._in_each(await self._pools(), lambda pool: gossip.change_key(action, key, pool, relay_factor=factor))
+            return DONE
+        try:
+            await catalog.mirror_key_change(None)
+        except Unsupported:
+            raise Unsupported("the servers are too old to change keys for a client agent: ask a server") from None
+        lan = await self._in_one(LAN, lambda _: gossip.change_key(action, key, LAN, relay_factor=factor))
+        wan = await self._in_one(WAN, lambda _: catalog.mirror_key_change(action, key, relay_factor=factor))
+        _succeeded([wan, lan])
         return DONE
 
     async def _require(self, operation: GossipOperation, refusal: str) -> None:
@@ -108,19 +117,7 @@ class KeyringEndpoints(Subject):
         return [pool for pool in (WAN, LAN) if pool in (await self._backends.gossip.get_status()).pools]
 
     async def _in_each(self, pools: Sequence[str], operation: Callable[[str], Awaitable[Outcome]]) -> list[Outcome]:
-        """The outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
-        outcomes = await asyncio.gather(*(self._in_one(pool, operation) for pool in pools))
-        done: list[Outcome] = []
-        problems: list[str] = []
-        for outcome in outcomes:
-            if isinstance(outcome, _Problems):
-                problems += outcome.lines
-            else:
-                done.append(outcome)
-        if problems:
-            listed = "".join(f"\t* {line}\n" for line in problems)
-            raise HttpError(500, f"{len(problems)} error{'s' if len(problems) > 1 else ''} occurred:\n{listed}\n")
-        return done
+        return _succeeded(await asyncio.gather(*(self._in_one(pool, operation) for pool in pools)))
 
     async def _in_one(self, pool: str, operation: Callable[[str], Awaitable[Outcome]]) -> Outcome | _Problems:
         label = "WAN" if pool == WAN else f"{self._settings.datacenter} (LAN)"
@@ -136,6 +133,21 @@ class KeyringEndpoints(Subject):
 
 class _Problems(Struct, frozen=True):
     lines: Sequence[str]
+
+
+def _succeeded(outcomes: Sequence[Outcome | _Problems]) -> list[Outcome]:
+    """The outcome in each pool. Raises 500 if the operation failed at any member; it stays in effect at the others."""
+    done: list[Outcome] = []
+    problems: list[str] = []
+    for outcome in outcomes:
+        if isinstance(outcome, _Problems):
+            problems += outcome.lines
+        else:
+            done.append(outcome)
+    if problems:
+        listed = "".join(f"\t* {line}\n" for line in problems)
+        raise HttpError(500, f"{len(problems)} error{'s' if len(problems) > 1 else ''} occurred:\n{listed}\n")
+    return done
 
 
 def _key(body: bytes) -> bytes:

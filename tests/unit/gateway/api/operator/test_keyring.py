@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import base64
+from unittest.mock import AsyncMock
 
 import pytest
+
+from rostra.errors import Unsupported
 
 from ...conftest import World
 
@@ -61,13 +64,20 @@ async def test_bad_input_is_refused_and_changes_nothing(world: World, method: st
     assert world.gossip.key_calls == []
 
 
-async def test_a_client_lists_its_pool_and_sends_changes_to_a_server(world: World) -> None:
+async def test_a_client_lists_its_pool_and_has_a_server_change_the_other(world: World) -> None:
     world.gossip.is_server = False
     del world.gossip.pools["wan"]
     listed = (await world.get(PATH)).json
     assert isinstance(listed, list)
     assert [pool["WAN"] for pool in listed] == [False]
+    assert (await world.ask("PUT", f"{PATH}?relay-factor=2", BODY)).status == 200
+    assert world.gossip.key_calls[1:] == [("use", KEY, "lan", 2), ("use", KEY, "wan", 2)]
+
+
+async def test_a_client_of_older_servers_changes_nothing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    world.gossip.is_server = False
+    monkeypatch.setattr(world.gossip, "mirror_key_change", AsyncMock(side_effect=Unsupported("no such method")))
     answer = await world.ask("PUT", PATH, BODY)
     assert answer.status == 501
     assert "ask a server" in answer.text
-    assert [call[0] for call in world.gossip.key_calls] == ["list"]
+    assert world.gossip.key_calls == []
