@@ -223,3 +223,16 @@ def test_updates_keep_the_focus_and_what_is_open(visitor: Visitor, agent: Deploy
     expect(link).to_be_focused()
     expect(visitor.page.get_by_role("region", name="SRV")).to_be_visible()
     agent.api.register("app-2", "10.0.3.2", Check={**check, "Status": "warning", "Output": "slow: 900 ms"})
+
+
+def test_a_check_that_no_agent_runs_says_so(visitor: Visitor, agent: Deployment) -> None:
+    check = {"Name": "port", "ServiceID": "scanner", "Status": "passing", "Definition": {"TCP": "127.0.0.1:9", "Interval": "1s"}}
+    agent.api.register("office-9", "127.0.0.9", Service={"Service": "scanner", "Port": 9}, Check=check)
+    try:
+        operator = Operator(visitor, has_mouse=True)
+        visitor.open("dc1/services/scanner")
+        expect(operator.row("scanner")).to_contain_text("no agent runs the check port")
+        operator.choose("scanner", operator.row("scanner"))
+        expect(visitor.page.get_by_text("No agent runs this check.")).to_be_visible()
+    finally:
+        agent.api.deregister("office-9")

@@ -478,6 +478,7 @@ class CheckHealth(_message.Message):
     OUTPUT_TRUNCATED_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     OF_NODE_FIELD_NUMBER: _builtins.int
+    NOT_RUN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Check ID."""
     name: _builtins.str
@@ -498,6 +499,8 @@ class CheckHealth(_message.Message):
     """Notes of the operator."""
     of_node: _builtins.bool
     """Whether the check belongs to the node."""
+    not_run: _builtins.bool
+    """Whether the check says what to check, but no agent runs it: it was written to the catalog, and keeps its state until the next write."""
     def __init__(
         self,
         *,
@@ -511,10 +514,11 @@ class CheckHealth(_message.Message):
         output_truncated: _builtins.bool = ...,
         notes: _builtins.str = ...,
         of_node: _builtins.bool = ...,
+        not_run: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "notes", b"notes", "of_node", b"of_node", "output", b"output", "output_truncated", b"output_truncated", "since_ms", b"since_ms", "state", b"state", "target", b"target", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "name", b"name", "not_run", b"not_run", "notes", b"notes", "of_node", b"of_node", "output", b"output", "output_truncated", b"output_truncated", "since_ms", b"since_ms", "state", b"state", "target", b"target", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -199,3 +199,11 @@ def on_terminal(agent: FakeAgent, term: str, *arguments: str) -> str:
             for code in ("0", "1", "31", "32", "33"):
                 text = text.replace(f"\x1b[{code}m", "")
             return text
+
+
+def test_a_check_that_no_agent_runs_is_shown_although_it_passes(rostra: Rostra, agent: FakeAgent) -> None:
+    show(agent, row("web-1", IN_DNS), row("web-2", IN_DNS, check("port", "passing", not_run=True)))
+    outcome = rostra("explain", "web")
+    (line,) = outcome.out.splitlines()[3:]
+    assert (cells(line)[0], cells(line)[3], cells(line)[-1]) == ("web-2", "yes", 'passing; no agent runs the check "port"')
+    assert outcome.code == exits.OK

@@ -14,7 +14,7 @@ from rostra.catalog.console.window import R, Selected, Window
 from rostra.catalog.store.standing import State, state_of
 from rostra.common.durations import format_go_duration
 from rostra.common.model.catalog import Check
-from rostra.common.model.check_kinds import CHECK_KINDS, CheckDefinition
+from rostra.common.model.check_kinds import CHECK_KINDS, NO_DEFINITION, CheckDefinition
 from rostra.common.model.plain import place_of
 from rostra.errors import BadRequest
 from rostra.v1 import common_pb2, console_pb2
@@ -113,7 +113,13 @@ def check_to_proto(check: Check) -> console_pb2.CheckHealth:
         output_truncated=len(output) > MAX_OUTPUT_BYTES,
         notes=check.notes,
         of_node=not check.service_id,
+        not_run=_is_not_run(check),
     )
+
+
+def _is_not_run(check: Check) -> bool:
+    """Agents keep the definitions of their checks to themselves. So a definition in the catalog is one that no agent has."""
+    return check.definition is not NO_DEFINITION and any(getattr(check.definition, kind.field) for kind in CHECK_KINDS)
 
 
 def problem_to_proto(problem: Problem) -> console_pb2.Problem:

@@ -10,7 +10,7 @@ import pytest
 
 from rostra.catalog.console import scans
 from rostra.catalog.console import servicer as console_servicer
-from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.catalog import Check, CheckDefinition, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.queries import PreparedQuery, ServiceQuery, SetQuery
 from rostra.common.role_clients.catalog import ReadOptions
@@ -292,3 +292,13 @@ async def test_find_says_if_it_has_not_searched_within_all_keys(world: World, mo
         answer = await world.console.find("needle")
         found.append((len(answer.hits), answer.too_many_keys))
     assert found == [(0, False), (0, True)]
+
+
+async def test_a_check_with_a_definition_in_the_catalog_is_one_that_no_agent_runs(world: World) -> None:
+    definitions = {"plain": {}, "tcp": {"tcp": "10.0.0.1:80"}, "timed": {"interval_s": 1.0}, "ttl": {"ttl_s": 5.0}}
+    checks = tuple(Check("n1", name, name, PASSING, definition=CheckDefinition(**fields)) for name, fields in definitions.items())  # type: ignore[arg-type]
+    await world.client.register(instance(1))
+    await world.client.register(Registration(Node("n1", "10.0.0.1"), checks=checks))
+    answer = await world.console.list_instances(Instances(node="n1"))
+    for shown in (answer.node_checks, answer.rows[0].checks):
+        assert [check.id for check in shown if check.not_run] == ["tcp", "ttl"]

@@ -30,6 +30,7 @@ export function checkList(page, checks) {
         start(check.since_ms),
         h("span", { class: "quiet" }, about),
       ),
+      check.not_run && h("p", null, t("checks.not_run")),
       !isShort && output(page, check),
     );
   };

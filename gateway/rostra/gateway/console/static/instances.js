@@ -11,7 +11,12 @@ export const place = ({ address, port }) => (port ? `${address.includes(":") ? `
 /** Whether DNS gives it, and what its worst check says. @param {any} row */
 export function inDns(row) {
   const worst = worstCheck(row.checks);
-  return [row.dns?.answered === false ? h("b", null, reason(row)) : reason(row), worst && ` – ${firstLine(worst)}`];
+  const idle = row.checks.find((/** @type {any} */ check) => check.not_run);
+  return [
+    row.dns?.answered === false ? h("b", null, reason(row)) : reason(row),
+    worst && ` – ${firstLine(worst)}`,
+    idle && ` – ${t("checks.some_not_run", { name: idle.name || idle.id })}`,
+  ];
 }
 
 /** Whether DNS gives an instance, and if not always, why. @param {any} row */

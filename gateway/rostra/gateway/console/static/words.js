@@ -689,6 +689,11 @@ const WORDS = {
   "instance.facts": ["Registered as", "注册信息"],
   "instance.weights": ["DNS weight {passing}, with a warning {warning}", "DNS 权重 {passing}，警告时 {warning}"],
   "instance.none": ["The instance “{id}” is not registered.", "实例“{id}”未注册。"],
+  "checks.not_run": [
+    "No agent runs this check. It was written to the catalog, and keeps its state until a program writes another.",
+    "没有代理运行此检查。它是直接写入目录的，在有程序写入新状态之前会一直保持当前状态。",
+  ],
+  "checks.some_not_run": ["no agent runs the check {name}", "没有代理运行检查 {name}"],
   "checks.more": ["Show all of it", "显示全部"],
   "checks.less": ["Show less", "收起"],
   "checks.cut": ["The rest of the output is not kept.", "其余输出未保存。"],
