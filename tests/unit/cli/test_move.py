@@ -166,3 +166,11 @@ def test_check_names_refusals_losses_and_other_datacenters(rostra: Rostra, file:
         "Skipped intention a => b: rostra has no service mesh",
     ]
     assert not (folder / "data" / "rostra-data").exists()
+
+
+@pytest.mark.parametrize(
+    ("flags", "warns"), [(["-server"], True), ([], False), (["-server", "-hcl=skip_leave_on_interrupt = true"], False)]
+)
+def test_check_warns_that_a_server_leaves_on_sigint(rostra: Rostra, flags: list[str], warns: bool) -> None:
+    outcome = rostra("move", "check", "--", "-data-dir=/data", "-bind=127.0.0.1", *flags)
+    assert ("set skip_leave_on_interrupt = true" in outcome.out, outcome.code) == (warns, 0)

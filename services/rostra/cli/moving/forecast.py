@@ -54,6 +54,9 @@ class Forecast(Struct, rename="pascal"):
         self.other_datacenters |= {values["primary_datacenter"]} - {"", values["datacenter"]}
         if values["retry_join_wan"] or values["start_join_wan"]:
             self.warnings.append("this agent joins other datacenters, and rostra's servers do not talk to Consul's: move all in one pause")
+        if values["server"] and "skip_leave_on_interrupt" not in review.given:
+            self.warnings.append("on SIGINT (Ctrl-C, or KillSignal=SIGINT in a unit), this server would leave the cluster, where Consul's "
+                                 "only stops: set skip_leave_on_interrupt = true")  # fmt: skip
         own = Path(values["data_dir"])
         if is_in_consuls(own):
             self._add_folder(own.parent, values)

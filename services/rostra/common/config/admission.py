@@ -18,7 +18,8 @@ from rostra.common.config.merged import Merged
 from rostra.common.config.raw_values import Diagnostics
 from rostra.common.config.values import shown
 from rostra.common.shared_folder import own_folder
-from rostra.errors import RostraError
+from rostra.common.text_files import decode
+from rostra.errors import BadRequest, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
@@ -110,8 +111,7 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
         return None
     try:
         if path == "invite_file":
-            with Path(text).open(errors="replace") as file:
-                text = file.read(65536)
+            text = _text_of(Path(text))
         invite = read_invitation(text)
     except (OSError, RostraError) as error:
         if papers is None:
@@ -122,6 +122,14 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
     elif invite.fingerprint != papers.fingerprint:
         diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data folder")
     return invite
+
+
+def _text_of(path: Path) -> str:
+    with path.open("rb") as file:
+        try:
+            return decode(file.read(65536))
+        except ValueError as error:
+            raise BadRequest(f"this is no invitation: {path} is {error}") from None
 
 
 def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:

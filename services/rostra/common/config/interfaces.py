@@ -163,7 +163,7 @@ def include(selector: str, wanted: str, candidates: Candidates) -> Candidates:
     """Returns the candidates that match any of the values in ``wanted``, separated by ``|``, in the order of these values. For flags,
     returns the candidates that have all of them."""
     tests = _tests(selector, wanted)
-    if selector in ("flag", "flags"):
+    if selector.lower() in ("flag", "flags"):
         return tuple(one for one in candidates if all(test(one) for test in tests))
     return tuple(dict.fromkeys(one for test in tests for one in candidates if test(one)))
 
@@ -184,9 +184,9 @@ def sort(orders: str, candidates: Candidates) -> Candidates:
 
 def unique(attribute: str, candidates: Candidates) -> Candidates:
     """Returns the first candidate for each address or for each name."""
-    if attribute not in ("address", "name"):
+    if attribute.lower() not in ("address", "name"):
         raise ValueError(f'unique takes "address" or "name", not "{attribute}"')
-    return tuple({_ATTRIBUTES[attribute](one): one for one in reversed(candidates)}.values())[::-1]
+    return tuple({_ATTRIBUTES[attribute.lower()](one): one for one in reversed(candidates)}.values())[::-1]
 
 
 def limit(count: int, candidates: Candidates) -> Candidates:
@@ -214,6 +214,7 @@ def join(attribute: str, separator: str, candidates: Candidates) -> str:
 def math(operation: str, value: str, candidates: Candidates) -> Candidates:
     """Computes new addresses. ``address`` adds to the address, ``network`` counts from the start of its network, ``mask`` sets the last
     bits to zero."""
+    operation = operation.lower()
     if operation not in ("address", "network", "mask"):
         raise ValueError(f'math takes "address", "network" or "mask", not "{operation}"')
     if not re.fullmatch(r"\d{1,3}" if operation == "mask" else r"[+-]\d{1,38}", value):
@@ -233,13 +234,13 @@ def _moved(ip: IPv4Interface | IPv6Interface, operation: str, value: int) -> IPv
 
 
 def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
-    match selector:
+    match selector.lower():
         case "address" | "name" | "port":
             try:
                 pattern = re.compile(wanted)
             except re.error as error:
                 raise ValueError(f'"{wanted}" is not a regular expression: {error}') from None
-            return [lambda one: pattern.search(str(_ATTRIBUTES[selector](one))) is not None]
+            return [lambda one: pattern.search(str(_ATTRIBUTES[selector.lower()](one))) is not None]
         case "flag" | "flags":
             return [_known(_FLAGS, name, "flag") for name in wanted.split("|")]
         case "network":
@@ -249,7 +250,7 @@ def _tests(selector: str, wanted: str) -> Sequence[Callable[[Candidate], bool]]:
         case "size":
             return [lambda one: str(one.ip.network.prefixlen) == wanted.removeprefix("/")]
         case "type":
-            versions = {version for name in wanted.split("|") for version in _known(_VERSIONS, name.lower(), "type")}
+            versions = {version for name in wanted.split("|") for version in _known(_VERSIONS, name, "type")}
             return [lambda one: one.ip.version in versions]
         case _:
             pass  # refused below
@@ -268,6 +269,6 @@ def _of_family(one: Candidate, version: int, value: object) -> object:
 
 
 def _known(table: Mapping[str, Any], name: str, what: str) -> Any:
-    if name not in table:
+    if name.lower() not in table:
         raise ValueError(f'"{name}" is not a known {what}: use one of {", ".join(table)}')
-    return table[name]
+    return table[name.lower()]

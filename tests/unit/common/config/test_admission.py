@@ -91,3 +91,14 @@ def test_auto_encrypt_gives_its_certificate_to_the_doors_that_ask(loaded: Load, 
     assert (tls.internal_rpc.renews_itself, tls.https.is_on, tls.grpc.is_on) == (True, False, False)
     tls = loaded(*client, "-https-port=8501", "-hcl=tls { grpc { use_auto_cert = true } }").settings.tls
     assert tls.https.cert_file == tls.grpc.cert_file == tls.internal_rpc.cert_file
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_an_invitation_may_be_saved_on_any_system(loaded: Load, tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "file").write_bytes(f"{INVITE.text}\r\n".encode(encoding))
+    assert loaded(f"-data-dir={tmp_path}", f"-invite-file={tmp_path}/file").settings.identity.datacenter == "east"
+
+
+def test_an_invitation_file_that_is_no_text_is_named(problems: Load, tmp_path: Path) -> None:
+    (tmp_path / "file").write_bytes(b"ro\xff")
+    assert f"{tmp_path}/file is not UTF-8 at byte 2" in problems(f"-data-dir={tmp_path}", f"-invite-file={tmp_path}/file")[0]
