@@ -23,6 +23,7 @@ from rostra.common.config.roles import WITHOUT_DOOR
 from rostra.common.durable import make_folder, replace_file
 from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.locks import Taken, lock_file
+from rostra.common.text_files import as_utf8
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -62,7 +63,7 @@ class DataFolder:
         """Returns the UUID of this node, which is created at the first start."""
         file = self.path / "node-id"
         if file.exists():
-            text = file.read_text().strip()
+            text = as_utf8(file.read_bytes()).decode(errors="replace").strip()
             try:
                 return str(uuid.UUID(text))
             except ValueError:

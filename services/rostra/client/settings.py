@@ -135,8 +135,9 @@ class Agent:
 
 def _content(path: str) -> str:
     try:
-        with open(path, encoding="utf-8-sig") as file:
-            return file.read().strip()
+        with open(path, "rb") as file:
+            data = file.read()
+        return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig").strip()  # PowerShell writes UTF-16
     except (OSError, UnicodeError) as error:
         raise BadSetting(f"cannot read the token file {path}: {error}") from error
 

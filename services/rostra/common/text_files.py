@@ -27,6 +27,14 @@ def decode(data: bytes) -> str:
     return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
+def as_utf8(data: bytes) -> bytes:
+    """For PEM files: the text in UTF-8 without a mark. What is not text stays as it is, because comments may be in any encoding."""
+    try:
+        return decode(data).encode()
+    except ValueError:
+        return data
+
+
 def _encoding(data: bytes) -> str:
     """The encoding, from the byte-order mark. UTF-16 without a mark has a zero in one of the first two bytes, because these files begin in
     ASCII."""

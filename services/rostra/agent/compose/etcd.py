@@ -18,6 +18,7 @@ from rostra.common.config.settings import Etcd
 from rostra.common.durable import sync_folder
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
+from rostra.common.text_files import decode
 from rostra.common.tls.material import etcd_lifetimes, utc_now
 from rostra.consensus.etcd.access import connect_member
 from rostra.consensus.etcd.keys import Keys
@@ -146,9 +147,9 @@ def _read_pems(etcd: Etcd) -> Sequence[bytes]:
 
 def _read_password(path: str) -> str:
     try:
-        return _read("password_file", path).decode().rstrip("\r\n")
-    except UnicodeDecodeError:
-        raise ConfigError([f"etcd.password_file: {path}: is not UTF-8"]) from None
+        return decode(_read("password_file", path)).rstrip("\n")
+    except ValueError as error:
+        raise ConfigError([f"etcd.password_file: {path}: is {error}"]) from None
 
 
 def _read(name: str, path: str) -> bytes:

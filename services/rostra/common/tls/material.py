@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from rostra.common.config.settings import Etcd, TlsSettings
+from rostra.common.text_files import as_utf8
 from rostra.common.tls.lifetimes import Lifetime, authority_lifetimes
 from rostra.errors import ConfigError
 
@@ -58,7 +59,7 @@ def etcd_lifetimes(etcd: Etcd, now: datetime) -> list[Lifetime]:
 
     def read(path: str) -> list[Certificate]:
         try:
-            return _certificates(Path(path).read_bytes()) if path else []
+            return _certificates(as_utf8(Path(path).read_bytes())) if path else []
         except (OSError, ValueError):
             return []
 
@@ -130,7 +131,7 @@ class _Reader:
         except OSError as error:
             self._problem(key, path, (error.strerror or str(error)).lower())
             return None
-        return data
+        return as_utf8(data)
 
     def _parse(self, key: str, path: str, data: bytes | None, parse: Callable[[bytes], T], what: str = "certificate") -> T | None:
         try:
