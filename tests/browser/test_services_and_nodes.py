@@ -231,7 +231,7 @@ def test_a_check_that_no_agent_runs_says_so(visitor: Visitor, agent: Deployment)
     try:
         operator = Operator(visitor, has_mouse=True)
         visitor.open("dc1/services/scanner")
-        expect(operator.row("scanner")).to_contain_text("no agent runs the check port")
+        expect(operator.row("scanner")).to_contain_text("no agent runs the check “port”")
         operator.choose("scanner", operator.row("scanner"))
         expect(visitor.page.get_by_text("No agent runs this check.")).to_be_visible()
     finally:

@@ -693,7 +693,7 @@ const WORDS = {
     "No agent runs this check. It was written to the catalog, and keeps its state until a program writes another.",
     "没有代理运行此检查。它是直接写入目录的，在有程序写入新状态之前会一直保持当前状态。",
   ],
-  "checks.some_not_run": ["no agent runs the check {name}", "没有代理运行检查 {name}"],
+  "checks.some_not_run": ["no agent runs the check “{name}”", "没有代理运行检查“{name}”"],
   "checks.more": ["Show all of it", "显示全部"],
   "checks.less": ["Show less", "收起"],
   "checks.cut": ["The rest of the output is not kept.", "其余输出未保存。"],
