@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.model.consensus import Committed
-from rostra.common.role_clients.streams import BidiStream, milliseconds
+from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.status import error_from_detail
 from rostra.common.tracing.steps import TRACES
 from rostra.consensus.core.model import PeerId
-from rostra.consensus.peers.link import PeerAccess
+from rostra.consensus.peers.link import PeerAccess, PeerStream
 from rostra.consensus.peers.wire import MAX_BATCH_BYTES
 from rostra.consensus.service.proposals import Outcome
 from rostra.errors import NotLeader, RostraError, Unavailable, UnknownOutcome
@@ -23,7 +23,7 @@ OVERHEAD_BYTES: Final = 64
 """The maximum size of a proposal in a message, without its data and its trace."""
 
 
-class ForwardStream(BidiStream[consensus_pb2.ProposeRequest, consensus_pb2.ProposeResponse]):
+class ForwardStream(PeerStream[consensus_pb2.ProposeRequest, consensus_pb2.ProposeResponse]):
     """A stream of proposals to the leader, marked as forwarded."""
 
     async def send(self, first: int, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> None:
@@ -124,7 +124,7 @@ class Forwarder:
                 channel = self._peers.channel(self._leader)
                 if channel is not None:
                     hello = consensus_pb2.ProposeRequest(hello=self._peers.hello())
-                    async with ForwardStream(ConsensusServiceStub(channel).Propose, hello) as self._stream:
+                    async with ForwardStream(self._leader, ConsensusServiceStub(channel).Propose, hello) as self._stream:
                         failures = 0
                         self._opened.set()
                         await self._receive(self._stream)

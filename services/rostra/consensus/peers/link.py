@@ -9,12 +9,12 @@ import math
 import time
 from collections import deque
 from collections.abc import Sequence
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from grpc import aio
 from prometheus_client import Counter
 
-from rostra.common.role_clients.streams import BidiStream
+from rostra.common.role_clients.streams import BidiStream, Request, Response
 from rostra.common.rpc.status import error_from_detail
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.consensus.core.messages import AppendRequest, Message
@@ -51,7 +51,20 @@ class PeerAccess(Protocol):
     def lost(self, peer: PeerId) -> None: ...
 
 
-class ExchangeStream(BidiStream[raft_pb2.ExchangeRequest, raft_pb2.ExchangeResponse]):
+class PeerStream(BidiStream[Request, Response]):
+    """A stream to one server. It does not open if another node answers at the address."""
+
+    def __init__(self, peer: PeerId, method: Any, *opening: Request) -> None:
+        super().__init__(method, *opening)
+        self._node_id = peer.node_id
+
+    def _accept(self, message: Any) -> None:
+        super()._accept(message)
+        if message.hello.node.id != self._node_id:
+            raise Unavailable(f"the address belongs to the {self.peer}")
+
+
+class ExchangeStream(PeerStream[raft_pb2.ExchangeRequest, raft_pb2.ExchangeResponse]):
     """Sends messages and receives refusals."""
 
     async def send(self, batch: Sequence[Message]) -> None:
@@ -110,18 +123,19 @@ class Link:
         failures = 0
         while True:
             await self._arrived.wait()
+            address = self._peers.address(self._peer)
             try:
                 channel = self._peers.channel(self._peer)
                 if channel is None:
                     raise Unavailable("the address of the peer is not known")
                 stub = RaftServiceStub(channel)
-                async with ExchangeStream(stub.Exchange, raft_pb2.ExchangeRequest(hello=self._peers.hello())) as stream:
+                async with ExchangeStream(self._peer, stub.Exchange, raft_pb2.ExchangeRequest(hello=self._peers.hello())) as stream:
                     failures = 0
-                    self._report(connected=True)
+                    self._report(address, connected=True)
                     await self._pump(stream)
             except RostraError as error:
                 failures += 1
-                self._report(connected=False, reason=error)
+                self._report(address, connected=False, reason=error)
             self._waiting.clear()
             self._arrived.clear()
             self._peers.lost(self._peer)
@@ -155,11 +169,11 @@ class Link:
             batch.append(message)
         return batch
 
-    def _report(self, *, connected: bool, reason: RostraError | None = None) -> None:
+    def _report(self, address: str, *, connected: bool, reason: RostraError | None = None) -> None:
         if connected == self._connected and not (reason and self._connected):
             return
         self._connected = connected
-        where = {"peer": self._peer.node_id, "address": self._peers.address(self._peer)}
+        where = {"peer": self._peer.node_id, "address": address}
         if connected:
             log.info("peer connected", extra=where)
         else:

@@ -1,7 +1,8 @@
 """The connections to the other servers: one message stream to each, forwarded proposals, and snapshots (implements ``Transport``).
 
 Delivery does not need to be reliable: Raft repeats the messages that a broken stream loses. Gossip gives the address for each node ID, and
-the last known one is kept. Until gossip shows one, the address from the configuration is used.
+the last known one is kept. Until gossip shows one, the address from the configuration is used. When the address of a peer changes, the
+channel to the old one is closed, which ends every stream and call on it.
 """
 
 from __future__ import annotations
@@ -52,10 +53,12 @@ class AddressBook:
     def __init__(self, configuration: Callable[[], Configuration]) -> None:
         self._configuration = configuration
         self._by_gossip: dict[str, Sequence[str]] = {}
+        self.on_change: Callable[[], None] = lambda: None
 
     def learn(self, node_id: str, addresses: Sequence[str]) -> None:
         """Stores the addresses that gossip shows. There are several if another process runs on a copy of the server's data folder."""
         self._by_gossip[node_id] = addresses
+        self.on_change()
 
     def is_member(self, peer: PeerId) -> bool:
         """Whether the latest configuration has this peer."""
@@ -93,7 +96,10 @@ class Peers:
         self._links: dict[PeerId, Link] = {}
         self._forwarders: dict[PeerId, Forwarder] = {}
         self._tasks: asyncio.TaskGroup | None = None
-        self._channels: dict[str, aio.Channel] = {}
+        self._channels: dict[tuple[str, str], tuple[PeerId, aio.Channel]] = {}
+        """By node ID and address, with the peer that the address was found for."""
+        self._closing: set[asyncio.Task[None]] = set()
+        book.on_change = self._close_outdated
 
     async def run(self) -> None:
         """Runs the connections until cancelled."""
@@ -102,8 +108,9 @@ class Peers:
                 await asyncio.get_running_loop().create_future()
         finally:
             self._tasks = None
-            for channel in self._channels.values():
+            for _, channel in tuple(self._channels.values()):
                 await channel.close()
+            await asyncio.gather(*self._closing)
 
     def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
         """Queues the messages, or drops them. Never blocks."""
@@ -205,12 +212,25 @@ class Peers:
 
     def channel(self, peer: PeerId) -> aio.Channel | None:
         """A channel to the current address of the peer; None if no address is known."""
+        self._close_outdated()
         address = self.book.find(peer)
         if not address:
             return None
-        if address not in self._channels:
-            self._channels[address] = self.connector.connect(address)
-        return self.with_ticket(self._channels[address], peer.node_id)
+        key = (peer.node_id, address)
+        if key not in self._channels:
+            self._channels[key] = (peer, self.connector.connect(address))
+        return self.with_ticket(self._channels[key][1], peer.node_id)
+
+    def _close_outdated(self) -> None:
+        """Closes the channels of peers that have another address now. A peer without one may still await answers, as after its removal."""
+        if self._tasks is None:
+            return
+        for (node_id, address), (peer, channel) in tuple(self._channels.items()):
+            if self.book.find(peer) not in ("", address):
+                del self._channels[node_id, address]
+                closing = asyncio.get_running_loop().create_task(channel.close(), name=f"consensus: close the channel to {address}")
+                self._closing.add(closing)
+                closing.add_done_callback(self._closing.discard)
 
     def with_ticket(self, channel: aio.Channel, node_id: str) -> aio.Channel:
         """The channel to a server, with calls that prove to it that they come from a server."""
@@ -239,3 +259,7 @@ async def _asked(call: Awaitable[T]) -> T:
         return readable(await call)
     except aio.AioRpcError as error:
         raise error_from_rpc(error) from None
+    except asyncio.CancelledError:  # gRPC also raises this if only the channel was closed
+        if (task := asyncio.current_task()) is None or task.cancelling():
+            raise
+        raise Unavailable("the connection to the server was closed") from None

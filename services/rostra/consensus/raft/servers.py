@@ -75,6 +75,7 @@ class Servers:
 
     def _follow(self, member: Member) -> None:
         if not is_server(member.tags, self._identity.datacenter) or not member.tags.get("id"):
+            self._alive.pop(member.name, None)  # a server may return as a client
             return
         if member.status is MemberStatus.ALIVE:
             self._alive[member.name] = member

@@ -37,6 +37,8 @@ from ..helpers import Cluster
 from ..raft.test_driver import leading
 from ..service.test_attach import IDENTITY
 
+LEADER = PeerId(IDENTITY.id, "s1")
+
 
 class Recorded(ForwardStream):
     """Keeps what it would have sent."""
@@ -107,7 +109,7 @@ async def test_who_waits_for_the_leader_is_not_forgotten_when_the_first_connecti
             ConsensusServicer(consensus, RaftMembership(consensus, peers), IDENTITY),
         )
         way: Any = LateWay(3, InProcessChannel(handlers))
-        forwarder = Forwarder(way, core.id)
+        forwarder = Forwarder(way, LEADER)
         running = asyncio.create_task(forwarder.run())
         (outcome,) = await forwarder.propose([b"a"], 0, 1, 30.0)
         assert isinstance(outcome, Committed)
@@ -124,7 +126,7 @@ async def test_forwarded_proposals_are_answered_together_and_later_than_errors(m
         handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, ConsensusServicer(consensus, membership, IDENTITY))
         stub = consensus_pb2_grpc.ConsensusServiceStub(InProcessChannel(handlers))
         hello = consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", ""))
-        async with ForwardStream(stub.Propose, hello) as stream:
+        async with ForwardStream(LEADER, stub.Propose, hello) as stream:
             for number in range(1, 4):
                 await stream.send(number, [b"a"], 0, 1, 30.0)
                 await until(lambda end=2 + number: consensus.core.commit_index == end)
@@ -167,7 +169,7 @@ async def slow(tmp_path: Path) -> AsyncIterator[tuple[Slow, aio.Channel]]:
 async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other(slow: tuple[Slow, aio.Channel]) -> None:
     leader, channel = slow
     way: Any = LateWay(0, channel)
-    forwarder = Forwarder(way, PeerId("n1", "s1"))
+    forwarder = Forwarder(way, LEADER)
     running = asyncio.create_task(forwarder.run())
     async with asyncio.timeout(30):
         outcomes = await forwarder.propose([bytes(500_000)] * 60, 0, 1, 0.3)
@@ -183,7 +185,7 @@ async def test_a_caller_that_gives_up_while_the_leader_is_slow_disturbs_no_other
 async def test_who_reads_from_a_stream_is_told_when_another_task_has_ended_it(slow: tuple[Slow, aio.Channel]) -> None:
     _, channel = slow
     hello = consensus_pb2.ProposeRequest(hello=make_hello(IDENTITY, "consensus", ""))
-    async with asyncio.timeout(30), ForwardStream(consensus_pb2_grpc.ConsensusServiceStub(channel).Propose, hello) as stream:
+    async with asyncio.timeout(30), ForwardStream(LEADER, consensus_pb2_grpc.ConsensusServiceStub(channel).Propose, hello) as stream:
         reading = asyncio.create_task(stream.receive())
         writing = asyncio.create_task(stream.send(1, [bytes(500_000)] * 60, 0, 1, 30.0))
         await asyncio.wait([writing], timeout=0.3)
@@ -208,7 +210,7 @@ class Hangs:
 
 
 async def test_a_leader_that_hangs_is_not_waited_for_once_another_leads(monkeypatch: pytest.MonkeyPatch) -> None:
-    former, other = PeerId("n1", "s1"), PeerId("n2", "s2")
+    former, other = LEADER, PeerId("n2", "s2")
     hangs: Any = Hangs()
     handlers = Handlers()
     method: Any = grpc.stream_stream_rpc_method_handler(hangs.Propose)
