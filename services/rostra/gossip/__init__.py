@@ -12,7 +12,9 @@ One pool:
 ``transport``    the UDP and TCP sockets
 ``driver``       asyncio shell of one core: timers, datagrams, streams
 ``pool``         public interface of one gossip pool
-``discovery``    finds and joins the pool at start; ``joining`` resolves and retries join addresses
+``discovery``    finds and joins the pool, and new servers; ``joining`` resolves and retries join addresses
+``belonging``    the cluster of this member, and whether a server of it is alive
+``network_faults``  reports blocked UDP and a lost address
 ``auto_join``    finds join addresses with a command or in a cloud
 ``persistence``  decides when the files of a pool are read and written; ``storage`` has the files: keyring and known peers
 ``query_run``    collects the responses to one query

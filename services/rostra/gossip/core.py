@@ -141,6 +141,11 @@ class Core:
     def keys(self) -> tuple[bytes, ...]:
         return self._envelope.keyring.keys if self._envelope.keyring else ()
 
+    @property
+    def is_udp_blocked(self) -> bool:
+        """Whether the probes of this member are answered only over TCP."""
+        return self._prober.udp.is_blocked and not self.membership.is_alone
+
     def stats(self) -> dict[str, int]:
         """Returns gauges, for metrics and operators."""
         queues = self._serf_queues
@@ -170,6 +175,7 @@ class Core:
         except WireError as error:
             self.refused[error.reason] += 1
             return
+        self._prober.udp.datagram()
         self.refused.update(error.reason for error in packet.refused)
         for message in packet.messages:
             try:
@@ -334,6 +340,8 @@ class Core:
         if self.is_finished:
             return
         self._probe_output(self._prober.tick(now), now)
+        while self._prober.udp.events:
+            self._output.events.append(self._prober.udp.events.pop())
         self.membership.expire(now)
         self.serf.tick(now)
         self._continue_merges(now)

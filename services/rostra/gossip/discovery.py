@@ -1,28 +1,35 @@
-"""Finds and joins the pool at start: first over the peers of the last run, then over the configured addresses."""
+"""Finds and joins the pool: first over the configured addresses, then over the peers of the last run. Finds new servers if all are gone."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Final, Protocol
 
 from msgspec import Struct
 
 from rostra.errors import Unavailable
-from rostra.gossip.joining import JoinResult, RetryJoin, join_persistently
+from rostra.gossip.joining import FIRST_RETRY_S, JoinResult, RetryJoin, join_once, join_persistently
 
 _log = logging.getLogger("rostra.gossip")
 
 _PARALLEL_JOINS: Final = 8
+HEAD_START_S: Final = 1.0
+"""How long the known peers wait for the first attempt with the configured addresses. A silent address takes 10 s to fail."""
+SPREAD_S: Final = 0.1
+"""Seconds for each living member over which the attempts to find a server are spread. So a pool of any size makes about 20 a second at
+most. The first one that succeeds brings the servers to all members."""
 
 
 class DiscoverySettings(Struct, frozen=True):
     """Addresses to join.
 
     ``peers``: members known in the last run. ``start``: if none of these answers, the pool ends with an error. ``retry``: tried until one
-    answers, unless a known peer has answered. Without ``retry``, the known peers are tried again every ``pause_s`` seconds.
+    answers. Without ``retry``, the known peers are tried again every ``pause_s`` seconds.
     """
 
     peers: Sequence[str]
@@ -37,59 +44,133 @@ class Join(Protocol):
     async def __call__(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]: ...
 
 
+class Surroundings(Protocol):
+    """What the search needs of its pool."""
+
+    @property
+    def has_others(self) -> bool:
+        """Whether this member knows any other member."""
+
+    @property
+    def lacks_servers(self) -> bool:
+        """Whether no server is alive that this member needs."""
+
+    @property
+    def population(self) -> int:
+        """The number of living members."""
+
+    def attempted(self, answered: bool) -> None:
+        """Takes the result of an attempt with the configured addresses."""
+
+    def seek_unheard(self) -> None:
+        """Joins some missing members of the last run, if they answer to their names."""
+
+    async def servers_change_within(self, seconds: float | None) -> bool:
+        """Waits until a server comes or goes. Returns False if the time has passed first."""
+
+
 class PoolDiscovery:
-    """Finds the pool once. ``has_others`` returns whether this member knows any other member."""
+    """Finds the pool, and its servers."""
 
     def __init__(
         self,
         pool: str,
         join: Join,
-        has_others: Callable[[], bool],
+        around: Surroundings,
         rng: random.Random,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
     ) -> None:
         self._pool = pool
         self._join = join
-        self._has_others = has_others
+        self._around = around
         self._rng = rng
         self._sleep = sleep
+        self._first_attempt = asyncio.Event()
+        self._is_led = False
 
     async def find(self, search: DiscoverySettings) -> None:
-        """Joins the pool. Raises ``Unavailable`` if no ``start`` address answers, or if the attempts of ``retry`` are used up."""
-        returned = await self._join_known_peers(search.peers)
+        """Joins the pool. Raises ``Unavailable`` if no ``start`` address answers, or if the attempts of ``retry`` are used up and no known
+        peer has answered. A member that returns also gets the events that it has missed."""
+        is_new = not search.peers
         if search.start:
-            results = await self._join(search.start)
+            results = await self._join(search.start, ignore_old_events=is_new)
             if all(each.error for each in results):
                 problems = "; ".join(f"{each.address}: {each.error}" for each in results)
                 raise Unavailable(f"could not join the {self._pool.upper()} pool: {problems}")
-        if search.retry is not None and not returned:
-            await join_persistently(search.retry, self._join_others, self._pool, self._rng, self._sleep)
-        elif search.peers and not returned:
-            await self._retry_known_peers(search)
+            self._tried(answered=True)
+        returning = asyncio.create_task(self._return(search), name=f"gossip {self._pool}: known peers")
+        try:
+            if search.retry is not None:
+                join = partial(self._join_others, ignore_old_events=is_new)
+                await join_persistently(search.retry, join, self._pool, self._rng, self._sleep, self._tried)
+        except Unavailable:
+            if not await returning:
+                raise
+        else:
+            if not await returning and search.peers:
+                await self._retry_known_peers(search)
+        finally:
+            returning.cancel()
+
+    async def keep_servers(self, search: DiscoverySettings) -> None:
+        """Tries the configured addresses again whenever no server is alive. Runs until cancelled; returns if there are none."""
+        addresses = (*search.start, *(search.retry.addresses if search.retry else ()))
+        longest_s = search.retry.interval_s if search.retry else search.pause_s
+        pause_s = 0.0
+        while addresses:
+            wait_s = pause_s * self._rng.uniform(0.75, 1.25) + self._rng.uniform(0, SPREAD_S * self._around.population)
+            if await self._around.servers_change_within(wait_s if self._around.lacks_servers else None):
+                pause_s = 0.0
+            elif self._around.lacks_servers:
+                problems = await join_once(addresses, self._join, self._pool, self._rng)
+                self._around.attempted(not problems)
+                if problems:
+                    _log.warning("no server is alive, and the join failed", extra={"pool": self._pool, "error": problems})
+                pause_s = min(max(2 * pause_s, FIRST_RETRY_S), longest_s)
+
+    def _tried(self, answered: bool) -> None:
+        self._is_led |= answered
+        self._first_attempt.set()
+        self._around.attempted(answered)
+
+    async def _return(self, search: DiscoverySettings) -> bool:
+        """Returns whether this member is back in its pool. If the configuration leads to servers, no remembered address is joined blindly:
+        it may belong to another cluster now, and the two pools would merge."""
+        if not search.peers:
+            return False
+        if search.retry is not None:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(HEAD_START_S):
+                    await self._first_attempt.wait()
+        if self._is_led and self._around.has_others and not self._around.lacks_servers:
+            self._around.seek_unheard()
+            return True
+        return await self._join_known_peers(search.peers)
 
     async def _join_known_peers(self, peers: Sequence[str]) -> bool:
-        """Tries known peers, a few at a time, until one answers. This member was in their pool before, so it also gets missed events."""
+        """Tries known peers, a few at a time, until one answers."""
         shuffled = self._rng.sample(peers, len(peers))
         for start in range(0, len(shuffled), _PARALLEL_JOINS):
+            if start and self._is_led and not self._around.lacks_servers:
+                return True
             results = await self._join_others(shuffled[start : start + _PARALLEL_JOINS], ignore_old_events=False)
             if any(not result.error for result in results):
                 _log.info("returned to known peers", extra={"pool": self._pool})
                 return True
-        if peers:
-            _log.info("no known peer answered", extra={"pool": self._pool, "peers": len(peers)})
+        _log.info("no known peer answered", extra={"pool": self._pool, "peers": len(peers)})
         return False
 
     async def _retry_known_peers(self, search: DiscoverySettings) -> None:
         """Retries the known peers until another member is known: no other addresses are configured, and the network may have failed."""
-        while not self._has_others():
+        while not self._around.has_others:
             await self._sleep(search.pause_s * self._rng.uniform(0.75, 1.25))
-            if not self._has_others():
+            if not self._around.has_others:
                 some = self._rng.sample(search.peers, min(len(search.peers), _PARALLEL_JOINS))
                 await self._join_others(some, ignore_old_events=False)
 
     async def _join_others(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]:
         """Joins the addresses. An answer from this member's own address counts as an error while no other member is known."""
         results = await self._join(addresses, ignore_old_events=ignore_old_events)
-        if self._has_others():
+        if self._around.has_others:
             return results
         return [JoinResult(each.address, each.error or "only this member is there") for each in results]

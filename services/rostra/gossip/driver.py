@@ -47,6 +47,8 @@ class Driver:
         networks: Networks,
     ) -> None:
         self.counters: Counter[str] = Counter()
+        self.on_tick: Callable[[float], None] = lambda now: None
+        """Called after each tick of the core: with each probe, and at least every few seconds."""
         self._core = core
         self._envelope = envelope
         self._sockets = sockets
@@ -104,6 +106,7 @@ class Driver:
     def _on_timer(self) -> None:
         self._timer, self._timer_at = None, math.inf
         self._input(self._core.tick)
+        self.on_tick(self._loop.time())
 
     def _input(self, step: Callable[[float], None]) -> None:
         try:

@@ -18,7 +18,7 @@ from rostra.gossip.wire.address import Address
 
 _log = logging.getLogger("rostra.gossip")
 
-_FIRST_RETRY_S: Final = 1.0
+FIRST_RETRY_S: Final = 1.0
 FOUND_JOINS: Final = 16
 """Of the addresses that a look-up finds, so many are tried in one attempt: a tag may be on thousands of machines."""
 
@@ -64,18 +64,10 @@ class RetryJoin(Struct, frozen=True):
     attempts: int = 0
 
 
-async def join_persistently(
-    retry: RetryJoin,
-    join: Callable[[Sequence[str]], Awaitable[list[JoinResult]]],
-    pool: str,
-    rng: random.Random,
-    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
-) -> None:
-    """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter prevents that a fleet that starts at the
-    same time also retries at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""
-    attempt, waited_s, pause_s = 0, 0.0, min(_FIRST_RETRY_S, retry.interval_s)
-    fixed = [address for address in retry.addresses if not isinstance(address, LookUp)]
-    finders = [Finder(address, pool) for address in retry.addresses if isinstance(address, LookUp)]
+async def join_once(
+    addresses: Sequence[str], join: Callable[[Sequence[str]], Awaitable[list[JoinResult]]], pool: str, rng: random.Random
+) -> str:
+    """Runs the look-ups, and joins all addresses. Returns why none has answered; empty if one has."""
 
     async def join_found(finder: Finder) -> list[JoinResult]:
         try:
@@ -84,16 +76,34 @@ async def join_persistently(
             return [JoinResult(str(finder.look_up), str(error))]
         return await join(rng.sample(found, min(len(found), FOUND_JOINS)))
 
+    finders = [Finder(address, pool) for address in addresses if isinstance(address, LookUp)]
+    async with asyncio.TaskGroup() as tasks:  # a slow look-up does not delay the other addresses
+        searches = [tasks.create_task(join_found(finder), name="gossip: auto-join") for finder in finders]
+        results = await join([address for address in addresses if not isinstance(address, LookUp)])
+    results += [result for search in searches for result in search.result()]
+    if any(not result.error for result in results):
+        return ""
+    return "; ".join(f"{result.address}: {result.error}" for result in results) or "there is no address"
+
+
+async def join_persistently(
+    retry: RetryJoin,
+    join: Callable[[Sequence[str]], Awaitable[list[JoinResult]]],
+    pool: str,
+    rng: random.Random,
+    sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+    on_attempt: Callable[[bool], None] = lambda answered: None,
+) -> None:
+    """Retries until one address is joined, with exponential backoff up to ``interval_s``. Jitter prevents that a fleet that starts at the
+    same time also retries at the same time. The short early intervals add attempts: they do not shorten the total time before giving up."""
+    attempt, waited_s, pause_s = 0, 0.0, min(FIRST_RETRY_S, retry.interval_s)
     while True:
         attempt += 1
-        async with asyncio.TaskGroup() as tasks:  # a slow look-up does not delay the other addresses
-            searches = [tasks.create_task(join_found(finder), name="gossip: auto-join") for finder in finders]
-            results = await join(fixed)
-        results += [result for search in searches for result in search.result()]
-        if any(not result.error for result in results):
+        problems = await join_once(retry.addresses, join, pool, rng)
+        on_attempt(not problems)
+        if not problems:
             _log.info("joined", extra={"pool": pool, "attempt": attempt})
             return
-        problems = "; ".join(f"{result.address}: {result.error}" for result in results)
         if retry.attempts and waited_s >= retry.interval_s * (retry.attempts - 1):
             raise Unavailable(f"could not join the {pool.upper()} pool in {attempt} attempts: {problems}")
         pause = pause_s * rng.uniform(0.75, 1.25)

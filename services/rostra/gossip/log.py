@@ -12,6 +12,7 @@ from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.swim.membership import NameClaimed, NodeSuspected, Refuted
+from rostra.gossip.swim.udp_evidence import OnlyTcp
 from rostra.gossip.wire.serf_messages import UserEvent
 
 _log = logging.getLogger("rostra.gossip")
@@ -69,6 +70,9 @@ class PoolLog:
                 _log.debug("leaving: %s", step.value, extra={"pool": pool, "member": self._own_name})
             case NodeSuspected(node=node, accuser=accuser):
                 _log.info("member suspected", extra={"pool": pool, "member": node.name, "accuser": accuser})
+            case OnlyTcp(node=node):
+                where = {"pool": pool, "member": node.name, "address": str(node.address)}
+                _log.warning("a member answers over TCP, but not over UDP: check the firewalls of both machines", extra=where)
             case Refuted(incarnation=incarnation):
                 _log.info("refuted a message about this member", extra={"pool": pool, "incarnation": incarnation})
             case NameClaimed(node=node, address=address):

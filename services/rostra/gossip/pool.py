@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import os
 import random
@@ -19,6 +20,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.errors import BadRequest, ConfigError, Conflict, NotReady
 from rostra.gossip import transport
+from rostra.gossip.belonging import Belonging, Place
 from rostra.gossip.core import Core, CoreConfig
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
 from rostra.gossip.driver import Driver
@@ -27,6 +29,7 @@ from rostra.gossip.feed import Feed, FeedSubscription
 from rostra.gossip.joining import JoinResult, RetryJoin, resolve
 from rostra.gossip.log import PoolLog
 from rostra.gossip.metrics import PoolMetrics
+from rostra.gossip.network_faults import NetworkFaults
 from rostra.gossip.persistence import Persistence
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
@@ -52,6 +55,7 @@ _START_S: Final = 5.0
 _REPORT_REFUSALS_EVERY_S: Final = 60.0
 _REMEMBER_S: Final = 3600.0
 """How long the address of a member of the last run is kept if nothing is heard of the member."""
+_SOUGHT_UNHEARD: Final = 8
 _FIRST_INCARNATION_MAX: Final = 1 << 31
 """Half of what the wire can express: refutations need higher ones."""
 
@@ -97,6 +101,9 @@ class PoolConfig(Struct, frozen=True):
     rejoins_after_leave: bool = False
     """Join the known peers at start even if the last run ended with a graceful leave."""
 
+    place: Place | None = None
+    """None: this member needs no servers, and belongs to no cluster."""
+
 
 class PoolWatch(Struct, frozen=True):
     """The members at one moment, and all later changes in order. If ``changes`` raises ``Resync``, the reader was too slow: watch again."""
@@ -127,6 +134,7 @@ class Pool:
         self._left = asyncio.Event()
         self._persistence = Persistence(config.pool, config.storage, self._known_peers)
         self._name_lost: asyncio.Future[Conflict] | None = None
+        self._belonging: Belonging | None = None
 
     def bind(self) -> Address:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
@@ -149,6 +157,8 @@ class Pool:
         core, envelope = self._build(self.bind())
         assert self._sockets is not None
         driver = Driver(core, envelope, self._sockets, self._on_events, self.config.networks)
+        faults = NetworkFaults(self.config.pool, core.config.address)
+        driver.on_tick = lambda now: faults.look(now, is_udp_blocked=core.is_udp_blocked)
         self._running = core, driver
         self._name_lost = asyncio.get_running_loop().create_future()
         try:
@@ -162,6 +172,9 @@ class Pool:
                 raise await self._name_lost
         finally:
             self.ready.clear()
+            faults.end()
+            if self._belonging is not None:
+                self._belonging.end()
             self._persistence.save_peers_now()
             self._running = self._sockets = None
             for waiting in self._exchanges.values():
@@ -173,6 +186,9 @@ class Pool:
         if not address.is_usable:
             raise ConfigError([f"advertise: other members cannot send to {address.host}; set an address that they can reach"])
         self._known, self._unheard = known, dict(known.members)
+        if config.place is not None:
+            has_addresses = bool(config.start_join or config.retry_join)
+            self._belonging = Belonging(config.name, config.place, known.cluster, has_addresses=has_addresses)
         envelope = Envelope(
             entropy=os.urandom,
             keyring=Keyring(self._keys) if self._keys else None,
@@ -183,7 +199,7 @@ class Pool:
         core_config = CoreConfig(
             name=config.name,
             address=address,
-            tags=config.tags,
+            tags={**config.tags, **(self._belonging.tags if self._belonging else {})},
             timing=config.timing,
             versions=config.versions,
             compress=config.compress,
@@ -207,10 +223,25 @@ class Pool:
         return self._core.config.address
 
     @property
+    def has_others(self) -> bool:
+        """Whether another member was heard of, in any status."""
+        return self._core.serf.members.has_others
+
+    @property
+    def population(self) -> int:
+        """The number of living members."""
+        return self._core.serf.members.alive_count
+
+    @property
+    def lacks_servers(self) -> bool:
+        """Whether this member needs a server, and none is alive."""
+        return self._belonging is not None and self._belonging.lacks_servers and not self._core.serf.members.is_leaving
+
+    @property
     def is_settled(self) -> bool:
         """Whether this member has completed a push-pull with another member. Before that, a node that is not in the list may still be in
         the pool. A push-pull with this member's own address does not count."""
-        return self._core.is_settled and self._has_others
+        return self._core.is_settled and self.has_others
 
     @property
     def is_encrypted(self) -> bool:
@@ -349,9 +380,28 @@ class Pool:
         finally:
             del self._exchanges[number]
 
-    @property
-    def _has_others(self) -> bool:
-        return self._core.serf.members.has_others
+    def attempted(self, answered: bool) -> None:
+        """As ``Surroundings.attempted``; also for the addresses of an operator."""
+        self._settle_cluster(is_led=answered)
+
+    def seek_unheard(self) -> None:
+        """As ``Surroundings.seek_unheard``."""
+        for name in self._rng.sample(sorted(self._unheard), min(len(self._unheard), _SOUGHT_UNHEARD)):
+            self.search(name, self._unheard.get(name, "").rpartition(":")[0].strip("[]"))
+
+    async def servers_change_within(self, seconds: float | None) -> bool:
+        """As ``Surroundings.servers_change_within``."""
+        assert self._belonging is not None
+        return await self._belonging.changes_within(seconds)
+
+    def _settle_cluster(self, *, is_led: bool | None = None) -> None:
+        if self._belonging is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
+            return
+        self._belonging.settle(is_led=is_led)
+        own = self.local_member().tags
+        if (tags := {**own, **self._belonging.tags}) != own:
+            with contextlib.suppress(BadRequest):  # an operator has filled the tags; the views then compare the Hellos of the servers
+                self.set_tags(tags)
 
     def _last_address(self, name: str, host: str, default_port: int) -> Address:
         """``host`` with the port that the member had there in the last run. The unspecified address if ``host`` is no IP address."""
@@ -371,7 +421,10 @@ class Pool:
         wanted = known.addresses if config.rejoins_after_leave or not known.has_left else ()
         peers = [address for address in wanted if address != str(self.address)]
         search = DiscoverySettings(peers, config.start_join, config.retry_join, config.timing.reconnect_interval_s)
-        await PoolDiscovery(config.pool, self.join, lambda: self._has_others, self._rng).find(search)
+        discovery = PoolDiscovery(config.pool, self.join, self, self._rng)
+        await discovery.find(search)
+        if self._belonging is not None:
+            await discovery.keep_servers(search)
 
     # Persistence and events
 
@@ -387,6 +440,7 @@ class Pool:
             query_time=self._core.serf.queries.clock.time,
             has_left=self._left.is_set(),
             members=self._unheard | {m.name: host_port(m.address, m.port) for m in others},
+            cluster=self._belonging.cluster if self._belonging is not None else "",
         )
 
     async def _report_refusals(self) -> None:
@@ -409,6 +463,8 @@ class Pool:
             match event:
                 case MemberChange():
                     self._unheard.pop(event.member.name, None)
+                    if self._belonging is not None and self._belonging.take(event.member):
+                        asyncio.get_running_loop().call_soon(self._settle_cluster)  # the core must not be called from here
                     self._changes.publish(event)
                     self._persistence.on_change()
                 case UserEvent():

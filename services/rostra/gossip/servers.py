@@ -17,6 +17,7 @@ from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE, is_server, server_address
 from rostra.errors import Resync
 from rostra.gossip.feed import FeedSubscription
+from rostra.gossip.network_faults import other_source
 from rostra.gossip.pool import Pool
 from rostra.gossip.serf.conflict import known_member
 from rostra.gossip.serf.queries import QueryAnswered, QueryRequest
@@ -39,21 +40,24 @@ async def report_servers(pool: Pool) -> None:
         with watch.changes:
             try:
                 for member in watch.snapshot:
-                    _report(pool.config.pool, member, known)
+                    _report(pool, member, known)
                 async for change in watch.changes:
-                    _report(pool.config.pool, change.member, known)
+                    _report(pool, change.member, known)
             except Resync:
                 continue
 
 
-def _report(pool: str, member: Member, known: set[str]) -> None:
+def _report(pool: Pool, member: Member, known: set[str]) -> None:
     datacenter = member.tags.get("dc", "")
     if member.status is not MemberStatus.ALIVE:
         known.discard(member.name)
     elif member.name not in known and is_server(member.tags, datacenter):
         known.add(member.name)
         where = {"server": member.name, "address": server_address(member), "datacenter": datacenter}
-        log.info("adding %s server", pool.upper(), extra=where)
+        log.info("adding %s server", pool.config.pool.upper(), extra=where)
+        if source := other_source(pool.config.bind_host, member.address):  # gRPC cannot choose the source address
+            about = {**where, "from": source, "bind": pool.config.bind_host}
+            log.warning("calls to this server do not come from the bind address: its firewall must admit both addresses", extra=about)
 
 
 async def is_known_to_servers(pool: Pool, name: str) -> bool:

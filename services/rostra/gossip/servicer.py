@@ -74,6 +74,8 @@ class GossipPool(Protocol):
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
 
+    def attempted(self, answered: bool) -> None: ...
+
     def set_tags(self, tags: Mapping[str, str]) -> None: ...
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool = False) -> int: ...
@@ -177,6 +179,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             raise BadRequest("addresses: at least one is needed", field="addresses")
         _, pool = self._pool(request.pool)
         results = await pool.join(list(request.addresses))
+        pool.attempted(any(not result.error for result in results))
         failures = [gossip_pb2.JoinFailure(address=each.address, reason=each.error) for each in results if each.error]
         if len(failures) == len(results):
             raise Unavailable("; ".join(_with_address(failure.address, failure.reason) for failure in failures))

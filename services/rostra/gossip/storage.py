@@ -24,7 +24,8 @@ _FORMAT: Final = 1
 class KnownPeers(msgspec.Struct, frozen=True):
     """``addresses`` (host:port) of the members last seen alive, and the Lamport clocks, so that old events are not delivered again.
     ``has_left``: this member left gracefully, so it returns to these peers only if the configuration says so. ``members`` has
-    host:port of the living and the failed members by name, because the catalog does not store their ports."""
+    host:port of the living and the failed members by name, because the catalog does not store their ports. ``cluster``: the one that
+    a client belongs to."""
 
     addresses: tuple[str, ...] = ()
     member_time: int = 0
@@ -32,6 +33,7 @@ class KnownPeers(msgspec.Struct, frozen=True):
     query_time: int = 0
     has_left: bool = False
     members: dict[str, str] = msgspec.field(default_factory=dict)
+    cluster: str = ""
 
 
 class _PeersFile(msgspec.Struct):

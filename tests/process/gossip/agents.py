@@ -88,9 +88,12 @@ class Agent:
 
         eventually(is_so, within_s, f"{self.name} sees {wanted}")
 
+    def metrics(self) -> str:
+        return httpx.get(f"http://{self._metrics}/metrics", timeout=30.0, **PLAIN).text
+
     def metric(self, name: str, group: str = "serf_lan") -> float:
         """A number of the role gossip; 0 where it has not been counted yet."""
-        text = httpx.get(f"http://{self._metrics}/metrics", timeout=30.0, **PLAIN).text
+        text = self.metrics()
         prefix = f'rostra_gossip_{name}{{group="{group}"}} '
         return next((float(line.removeprefix(prefix)) for line in text.splitlines() if line.startswith(prefix)), 0.0)
 

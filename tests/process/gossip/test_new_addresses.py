@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
+from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -68,3 +71,80 @@ def is_where_it_runs(fleet: list[Agent]) -> bool:
         if agent.api.get("/v1/status/peers").json() != servers or agent.api.get("/v1/operator/autopilot/health").status_code != 200:
             return False
     return {each.name for each in fleet[:3]} == {each.partition(".")[0] for each in fleet[0].members(wan=True)}
+
+
+def test_clients_follow_their_configuration_to_a_new_cluster_and_say_so(agents: Agents, tmp_path: Path) -> None:
+    name = tmp_path / "servers"
+    join = f"-retry-join=exec=cat {name}"
+
+    def new_server(number: int) -> Agent:
+        server = agents.server(f"s{number}")
+        write(server, f"cluster {number}")
+        name.write_text(server.host)
+        return server
+
+    server = new_server(1)
+    clients = [agents.start(each, join) for each in ("c1", "c2")]
+    for number in (1, 2, 3):
+        for client in clients:
+            eventually(lambda: value(client) == f"cluster {number}", 30, f"{client.name} reads cluster {number}")  # noqa: B023
+        if number == 1:
+            peers = clients[0].data / "gossip" / "lan.peers"
+            eventually(lambda: clients[1].lan in peers.read_text() and '"cluster":""' not in peers.read_text(), 10, "c1 remembers")  # noqa: B023
+            clients[0].kill()
+        if number < 3:
+            server.kill()
+            server = new_server(number + 1)
+        if number == 1:
+            clients[0].start()
+    for client in clients:
+        assert client.running.output.count("this node now belongs to another cluster") == 2
+        assert "the servers are of another cluster: dropping all views" in client.running.output
+        assert not has_trouble(client)
+
+
+def test_two_clusters_in_one_pool_are_reported_and_clients_keep_to_their_own(agents: Agents) -> None:
+    own, stranger = agents.server("own", PATIENT), agents.server("stranger", PATIENT)
+    client = agents.start("client", PATIENT, f"-retry-join={own.host}")
+    write(client, "own")
+    write(stranger, "other")
+    stranger.cli("join", client.host)
+    for agent in (own, stranger, client):
+        eventually(partial(has_trouble, agent), 20, f"{agent.name} reports two clusters")
+    assert value(client) == "own"
+    assert client.api.get("/v1/status/peers").json() == [f"{own.host}:{own.server[1]}"]
+
+    peers = client.data / "gossip" / "lan.peers"
+    eventually(lambda: stranger.lan in peers.read_text(), 10, "the client remembers the stranger")
+    own.kill()
+    client.kill()
+    client.start([PATIENT, f"-retry-join={own.host}", '-hcl=performance { rpc_hold_timeout = "500ms" }'])
+    client.sees(stranger="alive")
+    eventually(lambda: has_trouble(client) and "No known servers" in client.api.get("/v1/kv/key").text, 20, "no server of its own")
+    assert value(client) == ""
+    own.start()
+    eventually(lambda: value(client) == "own", 30, "the client reads its own cluster again")
+    stranger.kill()
+    for agent in (own, client):
+        eventually(lambda: not has_trouble(agent), 20, f"the trouble ends at {agent.name}")  # noqa: B023
+
+
+def test_a_server_with_bootstrap_and_an_empty_disk_joins_the_cluster_that_it_can_see(agents: Agents) -> None:
+    others = [agents.make(name, "-server", PATIENT) for name in ("s2", "s3")]
+    first = agents.server("s1", PATIENT, *(f"-retry-join={each.host}" for each in others))
+    for each in others:
+        each.run(["-server", PATIENT, f"-retry-join={first.host}"])
+    first.cli("operator", "autopilot", "set-config", "-server-stabilization-time=0s")
+    voters = lambda: sum(each["Voter"] for each in others[0].api.get("/v1/operator/raft/configuration").json()["Servers"])  # noqa: E731
+    eventually(lambda: voters() == 3, 30, "three voters")
+    write(first, "kept")
+    first.kill()
+    shutil.rmtree(first.data)
+    first.start()
+    first.running.wait_for_line("a cluster exists already")
+    eventually(lambda: value(first) == "kept", 30, "the cluster has added the server")
+    assert not any("trouble begins" in each.running.output for each in (first, *others))
+
+
+def has_trouble(agent: Agent) -> bool:
+    return 'rostra_trouble{kind="other_cluster"} 1.0' in agent.metrics()

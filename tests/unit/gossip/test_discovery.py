@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import Sequence
 
@@ -10,6 +11,7 @@ import pytest
 from rostra.errors import Unavailable
 from rostra.gossip.discovery import DiscoverySettings, PoolDiscovery
 from rostra.gossip.joining import JoinResult, RetryJoin
+from tests.support.virtual_time import in_virtual_time
 
 
 class Network:
@@ -23,6 +25,10 @@ class Network:
         self.pauses: list[float] = []
         self.has_others = False
         self.told_of_old_events: set[str] = set()
+        self.lacks_servers = True
+        self.population = 1
+        self.has_sought = False
+        self.changed = asyncio.Event()
 
     async def join(self, addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]:
         if not ignore_old_events:
@@ -30,23 +36,104 @@ class Network:
         self.tried.append(tuple(addresses))
         there = [address for address in addresses if self.appear.get(address, 1e9) <= self.now]
         self.has_others |= bool(there)
+        self.lacks_servers &= not any(address.startswith("server") for address in there)
         return [JoinResult(address, "" if address in (*there, self.own) else "refused") for address in addresses]
+
+    def attempted(self, answered: bool) -> None:
+        pass
+
+    def seek_unheard(self) -> None:
+        self.has_sought = True
+
+    async def servers_change_within(self, seconds: float | None) -> bool:
+        try:
+            await asyncio.wait_for(self.changed.wait(), seconds)
+        except TimeoutError:
+            return False
+        self.changed.clear()
+        return True
+
+    def discovery(self) -> PoolDiscovery:
+        return PoolDiscovery("lan", self.join, self, random.Random(1), self.sleep)
 
     async def sleep(self, seconds: float) -> None:
         self.pauses.append(seconds)
         self.now += seconds
+        await asyncio.sleep(0)
 
     async def find(
         self, *, peers: Sequence[str] = (), start: Sequence[str] = (), retry: RetryJoin | None = None, pause_s: float = 30.0
     ) -> None:
-        finder = PoolDiscovery("lan", self.join, lambda: self.has_others, random.Random(1), self.sleep)
-        await finder.find(DiscoverySettings(peers, start, retry, pause_s))
+        await self.discovery().find(DiscoverySettings(peers, start, retry, pause_s))
 
 
-async def test_a_known_peer_that_answers_makes_trying_further_needless() -> None:
+async def test_configured_addresses_are_tried_although_a_known_peer_answers() -> None:
     network = Network("b")
-    await network.find(peers=["a", "b"], retry=RetryJoin(["c"]))
-    assert [set(addresses) for addresses in network.tried] == [{"a", "b"}]
+    network.appear["server"] = 100.0
+    await network.find(peers=["a", "b"], retry=RetryJoin(["server"]))
+    assert {"a", "b"} in [set(addresses) for addresses in network.tried]
+    assert not network.lacks_servers
+
+
+async def test_used_up_attempts_end_nothing_if_a_known_peer_has_answered() -> None:
+    await Network("b").find(peers=["b"], retry=RetryJoin(["server"], attempts=1))
+    with pytest.raises(Unavailable, match="server: refused"):
+        await Network().find(peers=["b"], retry=RetryJoin(["server"], attempts=1))
+
+
+async def test_no_remembered_address_is_joined_blindly_if_the_configuration_leads_to_a_server() -> None:
+    network = Network("server", "stranger")
+    await network.find(peers=["stranger"], retry=RetryJoin(["server"]))
+    assert (network.tried, network.has_sought) == ([("server",)], True)
+    network = Network("client", "b")
+    await network.find(peers=["b"], retry=RetryJoin(["client"]))
+    assert network.tried == [("client",), ("b",)]
+
+
+@in_virtual_time
+async def test_a_silent_configured_address_does_not_keep_a_member_from_its_known_peers() -> None:
+    network = Network("b")
+
+    async def join(addresses: Sequence[str], *, ignore_old_events: bool = True) -> list[JoinResult]:
+        await asyncio.sleep(10 if "silent" in addresses else 0)
+        return await network.join(addresses)
+
+    search = DiscoverySettings(["b"], (), RetryJoin(["silent"]), 30.0)
+    finding = asyncio.create_task(PoolDiscovery("lan", join, network, random.Random(1)).find(search))
+    await asyncio.sleep(2)
+    assert network.has_others
+    finding.cancel()
+
+
+@in_virtual_time
+async def test_the_configured_addresses_are_tried_again_while_no_server_is_alive_and_only_then() -> None:
+    network = Network()
+    network.lacks_servers = False
+    keeping = asyncio.create_task(network.discovery().keep_servers(DiscoverySettings((), (), RetryJoin(["server"], attempts=1), 30.0)))
+    await asyncio.sleep(600)
+    assert not network.tried
+    network.lacks_servers = True
+    network.changed.set()
+    await asyncio.sleep(600)
+    assert 20 <= len(network.tried) <= 30
+    network.appear["server"] = 0.0
+    await asyncio.sleep(40)
+    attempts = len(network.tried)
+    await asyncio.sleep(600)
+    assert (network.lacks_servers, len(network.tried)) == (False, attempts)
+    keeping.cancel()
+
+
+@in_virtual_time
+async def test_thousands_of_members_without_a_server_make_few_attempts_together() -> None:
+    network = Network()
+    network.population = 2000
+    search, rng = DiscoverySettings((), (), RetryJoin(["server"]), 30.0), random.Random(1)
+    members = [asyncio.create_task(PoolDiscovery("lan", network.join, network, rng).keep_servers(search)) for _ in range(2000)]
+    await asyncio.sleep(10)
+    assert 10 <= len(network.tried) <= 200
+    for member in members:
+        member.cancel()
 
 
 async def test_many_known_peers_are_tried_a_few_at_once() -> None:
@@ -99,11 +186,12 @@ async def test_known_peers_are_tried_again_where_nobody_told_of_others() -> None
     await Network().find()  # with nobody to look for there is nothing to do
 
 
-async def test_known_peers_tell_what_was_missed_and_others_only_what_is_new() -> None:
-    network = Network()
-    network.appear |= {"a": 100.0, "c": 50.0}
-    await network.find(peers=["a"], start=["own"], retry=RetryJoin(["c"]))
-    assert network.told_of_old_events == {"a"}
+async def test_a_member_that_returns_is_told_what_it_missed_and_a_new_one_only_what_is_new() -> None:
+    network = Network("c")
+    await network.find(start=["own"], retry=RetryJoin(["c"]))
+    assert not network.told_of_old_events
+    await network.find(peers=["a"], retry=RetryJoin(["c"]))
+    assert network.told_of_old_events == {"a", "c"}
     network = Network()
     network.appear["a"] = 100.0
     await network.find(peers=["a", "b"])

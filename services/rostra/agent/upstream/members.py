@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.servers import is_rostra_agent, is_server, server_address
+from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, server_address
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
 from rostra.common.views.hub import Hub
 from rostra.common.views.upstreams import Upstream
-from rostra.errors import RostraError
+from rostra.errors import NotServed, RostraError
 
 if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.consensus.service.engine import Engine
@@ -37,7 +38,8 @@ class MemberList(Protocol):
 
 
 class ServersByGossip:
-    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.common.views.upstreams.Upstreams``)."""
+    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.common.views.upstreams.Upstreams``). Gossip
+    says in the tag of this node which cluster it belongs to. Servers of another one are left out."""
 
     def __init__(self, gossip: MemberWatch, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:
         """``joins``: the configured addresses of members to join."""
@@ -48,6 +50,12 @@ class ServersByGossip:
         self._servers: dict[str, Member] = {}
         self._agents: set[str] = set()
         self._upstreams: dict[str, Upstream] = {}
+        self._cluster = ""
+        self._tags: dict[str, str | None] = {}
+        """The cluster tag of each living server, by address. None: a version before 0.4."""
+        self._said: dict[str, str] = {}
+        """The cluster that each living server named in its last Hello, by address."""
+        self._used = ""
 
     def candidates(self) -> Sequence[Upstream]:
         return tuple(self._upstreams.values())
@@ -58,7 +66,7 @@ class ServersByGossip:
 
     def known(self) -> Sequence[str]:
         """Returns the servers that have not left, in order of address."""
-        return sorted(server_address(server) for server in self._servers.values())
+        return sorted(server_address(server) for server in self._servers.values() if self._may_be_own(server))
 
     def population(self) -> int:
         """Returns the number of live agents in the datacenter, including this one."""
@@ -88,9 +96,32 @@ class ServersByGossip:
                 return
         if isinstance(event, MemberChange):
             (self._agents.add if self._is_agent(event.member) else self._agents.discard)(event.member.name)
-        alive = [server_address(server) for server in self._servers.values() if server.status is MemberStatus.ALIVE]
+        for member in event.members if isinstance(event, Members) else (event.member,):
+            if member.name == self._identity.name:
+                self._cluster = member.tags.get(CLUSTER_TAG, "")
+        alive = {server_address(server): server for server in self._servers.values() if server.status is MemberStatus.ALIVE}
+        self._tags = {address: server.tags.get(CLUSTER_TAG) for address, server in alive.items()}
+        self._said = {address: cluster for address, cluster in self._said.items() if address in alive}
         known, connect = self._upstreams, self._connector.connect
-        self._upstreams = {address: known.get(address) or Upstream(address, connect(address)) for address in alive}
+        self._upstreams = {
+            address: known.get(address) or Upstream(address, connect(address), partial(self._check_cluster, address))
+            for address, server in alive.items()
+            if self._may_be_own(server)
+        }
+
+    def _may_be_own(self, server: Member) -> bool:
+        return not self._cluster or server.tags.get(CLUSTER_TAG, "") in ("", self._cluster)
+
+    def _check_cluster(self, address: str, cluster_id: str) -> None:
+        """Tags can lag, and older servers have none; the Hello decides. Gossip cannot choose a cluster of older servers, so this process
+        follows one if no server of its own is alive."""
+        said = self._said[address] = cluster_tag(cluster_id)
+        own = self._cluster or self._used
+        if own and said != own:
+            is_chosen_by_gossip = self._cluster and self._tags.get(address, "") is not None
+            if is_chosen_by_gossip or any((tag or self._said.get(each)) == own for each, tag in self._tags.items() if each != address):
+                raise NotServed(f"the server at {address} is of cluster {said}, this node is of cluster {own}")
+        self._used = said
 
     def _is_agent(self, member: Member) -> bool:
         return is_rostra_agent(member.tags, self._identity.datacenter) and member.status is MemberStatus.ALIVE

@@ -17,6 +17,8 @@ from rostra.common.model.members import Member, MemberStatus
 ROLE_TAG: Final = "role"
 SERVER_ROLE: Final = "rostra"
 CLIENT_ROLE: Final = "rostra-client"
+CLUSTER_TAG: Final = "cluster"
+"""The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know yet. Versions before 0.4 lack it."""
 
 
 class Datacenter(Struct, frozen=True):
@@ -24,6 +26,11 @@ class Datacenter(Struct, frozen=True):
 
     name: str
     servers: Sequence[str] = ()
+
+
+def cluster_tag(cluster_id: str) -> str:
+    """The value of ``CLUSTER_TAG``: the first part of the ID, which is a random UUID."""
+    return cluster_id[:8]
 
 
 def server_address(member: Member) -> str:

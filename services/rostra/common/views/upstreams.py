@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from grpc import aio
@@ -12,10 +12,12 @@ from msgspec import Struct
 
 
 class Upstream(Struct, frozen=True):
-    """A catalog. ``address`` identifies it, also in logs. The source of the upstream owns the channel."""
+    """A catalog. ``address`` identifies it, also in logs. The source of the upstream owns the channel. ``check_cluster`` takes the
+    cluster ID from the Hello of a catalog of this datacenter, and raises if this node does not belong to that cluster."""
 
     address: str
     channel: aio.Channel
+    check_cluster: Callable[[str], None] = lambda cluster_id: None
 
 
 class Upstreams(Protocol):

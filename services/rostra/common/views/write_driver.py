@@ -147,11 +147,12 @@ class WriteDriver:
         try:
             self._watch_id = self._watch_driver.watch_id if self._watch_driver.upstream == upstream.address else 0
             async with self._connect(upstream).write(self._watch_id).patient(self._watch_driver.patience_factor) as stream:
+                self._watch_driver.check_cluster(upstream, stream.cluster_id)
                 self.on_hello(stream)
                 await run_until_first_ends(
                     views_write_receiver=self._receive(stream),
                     views_write_sender=self._send(stream),
-                    views_write_watchdog=self._watch_over(upstream),
+                    views_write_watchdog=self._watch_over(upstream, stream.cluster_id),
                 )
         except RostraError as error:
             log.debug("write stream lost", extra={"upstream": upstream.address, "error": str(error)})
@@ -185,7 +186,7 @@ class WriteDriver:
                 # All pending writes are sent again to the next catalog, or to this one a little later.
                 raise Unavailable(f"a write has to be sent again: {refused}")
 
-    async def _watch_over(self, upstream: Upstream) -> None:
+    async def _watch_over(self, upstream: Upstream, cluster_id: str) -> None:
         IS_BACKGROUND.set(True)  # each write has said itself whether a request waits for it
         loop = asyncio.get_running_loop()
         while True:
@@ -194,6 +195,7 @@ class WriteDriver:
             await self._watch_driver.attention.doze()
             await asyncio.sleep(ASKED_LOOK_S if len(self._writes) else LOOK_S)
             _DEPTH.set(len(self._writes))
+            self._watch_driver.check_cluster(upstream, cluster_id)
             if self._watch_driver.watch_id not in (0, self._watch_id) and not len(self._writes):
                 raise Unavailable("the views moved to another catalog or stream")
             if self._watch_driver.silent == upstream.address:

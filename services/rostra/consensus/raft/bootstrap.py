@@ -38,6 +38,8 @@ log = logging.getLogger("rostra.consensus")
 
 RETRY_S: Final = 0.25
 CALL_TIMEOUT_S: Final = 2.0
+LOOK_S: Final = 2.0
+"""How long a server that may start a cluster alone looks for an existing one at its addresses to join."""
 
 
 class Promises:
@@ -125,6 +127,31 @@ class Bootstrapper:
             except RostraError as error:
                 self._log(f"bootstrap is waiting: {error}")
             await asyncio.sleep(RETRY_S * self._rng.uniform(0.8, 1.2))
+
+    async def start_alone(self) -> None:
+        """Starts a cluster of this server alone, unless gossip soon shows a server that has one. That is the case if this server has lost
+        its disk."""
+        until = asyncio.get_running_loop().time() + LOOK_S
+        while not self._consensus.core.cluster_id:
+            others = self._servers.others()
+            clusters = await asyncio.gather(*map(self._cluster_at, others.values()))
+            for name, cluster_id in zip(others, clusters, strict=True):
+                if cluster_id:
+                    about = {"server": name, "cluster": cluster_id}
+                    log.warning("a cluster exists already: this server starts none, and waits until that one adds it", extra=about)
+                    return
+            if asyncio.get_running_loop().time() >= until and not self._consensus.core.cluster_id:
+                cluster_id = self._consensus.bootstrap(node_name=self._peers.identity.name, address=self._own_address)
+                log.info("cluster bootstrapped", extra={"cluster": cluster_id})
+                return
+            await asyncio.sleep(RETRY_S)
+
+    async def _cluster_at(self, address: str) -> str:
+        """The cluster of a server; empty if it has none, or does not answer."""
+        try:
+            return str((await self._peers.ask_status(address)).cluster_id)
+        except RostraError:
+            return ""
 
     async def _try(self) -> None:
         own = self._consensus.core.id

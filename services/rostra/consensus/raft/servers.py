@@ -46,6 +46,10 @@ class Servers:
             if member.tags.get("expect") == str(expect) and member.tags.get("id") != self._identity.id
         }
 
+    def others(self) -> Mapping[str, str]:
+        """The other alive servers: name to HOST:PORT."""
+        return {name: server_address(member) for name, member in self._alive.items() if member.tags["id"] != self._identity.id}
+
     def node_ids(self) -> Sequence[str]:
         """The node IDs of the alive servers."""
         return [member.tags["id"] for member in self._alive.values()]

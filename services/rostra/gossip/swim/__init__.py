@@ -2,6 +2,7 @@
 
 ``membership``     the state of each member: alive, suspect, dead, left
 ``probe``          failure detector: direct and indirect probes
+``udp_evidence``   tells blocked UDP from late answers
 ``suspicion``      timeout of a suspicion
 ``awareness``      local health
 ``admission``      rules for which members a pool accepts

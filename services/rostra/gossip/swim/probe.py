@@ -12,6 +12,7 @@ from msgspec import Struct, field
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.membership import Membership, Node, NodeState
 from rostra.gossip.swim.timing import Timing
+from rostra.gossip.swim.udp_evidence import UdpEvidence
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import Ack, IndirectPing, Nack, PacketMessage, Ping, Suspect
@@ -82,6 +83,7 @@ class Prober(Struct):
     timing: Timing
     rng: random.Random
     next_probe_at: float
+    udp: UdpEvidence = field(default_factory=UdpEvidence)
     _ring_position: int = 0
     _sequence: int = 0
     _round: _Round | None = None
@@ -106,6 +108,8 @@ class Prober(Struct):
             self.next_probe_at = now + self.timing.probe_interval_s
             if (target := self._next_target(now)) is not None:
                 outputs.append(self._begin(target, now))
+            else:
+                self.udp.answer()  # no member is left whose answers could be missed
         return outputs
 
     def search(self, name: str, address: Address) -> Ping:
@@ -119,6 +123,7 @@ class Prober(Struct):
     def on_ack(self, message: Ack, now: float) -> Acked | Found | Send:
         """Ends the current probe or a search, or passes the ack on to the requester of an indirect ping. Rejects any other ack as late or
         replayed."""
+        self.udp.answer()
         if (address := self._searches.pop(message.sequence, None)) is not None:
             return Found(address)
         if (relay := self._relays.pop(message.sequence, None)) is not None:
@@ -126,11 +131,13 @@ class Prober(Struct):
         if (current := self._round) is None or current.sequence != message.sequence:
             raise WireError(Reason.STALE, "ack")
         self._round = None
+        self.udp.answer(current.target.name)
         self.awareness.adjust(-1)
         return Acked(current.target, message.payload, now - current.started_at)
 
     def on_nack(self, message: Nack) -> None:
         """Counts a helper that did not reach the probed member. Rejects any other nack: it is late or replayed."""
+        self.udp.answer()
         if self._round is None or self._round.sequence != message.sequence:
             raise WireError(Reason.STALE, "nack")
         self._round.nacks = min(self._round.nacks + 1, self._round.expected_nacks)
@@ -187,6 +194,7 @@ class Prober(Struct):
     def _conclude(self, current: _Round, now: float) -> None:
         self._round = None
         if current.stream_acked:
+            self.udp.only_tcp(current.target)
             self.awareness.adjust(-1)
             return
         # Missing nacks mean that our own packets are lost. If no nack was expected, assume that they are.

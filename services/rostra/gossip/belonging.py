@@ -1,0 +1,126 @@
+"""Which cluster this member belongs to, and whether a server of it is alive (docs/design/gossip.md, "One pool, one cluster").
+
+A server has its cluster in a tag, which its catalog sets. A client chooses one, keeps it over restarts, and shows it in the same tag. So
+all processes of its node use the same servers.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+
+from msgspec import Struct
+
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import CLUSTER_TAG, is_server
+from rostra.common.telemetry import troubles
+
+_log = logging.getLogger("rostra.gossip")
+
+
+class Place(Struct, frozen=True):
+    """What this member is. ``is_enough``: it is a server that needs no other one. In the WAN pool, only other datacenters count."""
+
+    datacenter: str
+    is_server: bool
+    is_enough: bool = False
+    is_wan: bool = False
+
+
+class Belonging:
+    """Follows the living servers. ``cluster`` is that of this member; empty if it is not known. ``has_addresses``: addresses to join are
+    configured."""
+
+    def __init__(self, name: str, place: Place, cluster: str, *, has_addresses: bool) -> None:
+        self.place = place
+        self.cluster = "" if place.is_server else cluster
+        self._name = name
+        self._has_addresses = has_addresses
+        self._servers: dict[str, str | None] = {}
+        """The tags of the other living servers, by name. None: a version before 0.4. Empty: the server does not know its cluster yet."""
+        self._own_servers: set[str] = set()
+        """The names of the servers that had this member's cluster in this run."""
+        self._has_tried = not has_addresses
+        self._changed = asyncio.Event()
+
+    @property
+    def tags(self) -> dict[str, str]:
+        """What this member adds to its tags."""
+        return {CLUSTER_TAG: self.cluster} if not self.place.is_wan and (self.cluster or self.place.is_server) else {}
+
+    @property
+    def lacks_servers(self) -> bool:
+        """Whether no living server can be of this member's cluster."""
+        return not self.place.is_enough and all(self.cluster and tag and tag != self.cluster for tag in self._servers.values())
+
+    def take(self, member: Member) -> bool:
+        """Takes a change of a member. Returns whether ``settle`` must be called, after the other changes of the same moment."""
+        before = (self._servers.get(member.name, False), self.cluster)
+        datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
+        if member.name == self._name:
+            self.cluster = (tag or "") if self.place.is_server else self.cluster
+        elif (
+            member.status is MemberStatus.ALIVE
+            and is_server(member.tags, datacenter)
+            and (datacenter != self.place.datacenter) is self.place.is_wan
+        ):
+            self._servers[member.name] = None if self.place.is_wan else tag
+        else:
+            self._servers.pop(member.name, None)
+        if before == (self._servers.get(member.name, False), self.cluster):
+            return False
+        self._changed.set()
+        return True
+
+    async def changes_within(self, seconds: float | None) -> bool:
+        """Waits until the servers are not those of the last call. Returns False if the time has passed first."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._changed.wait()
+        has_changed = self._changed.is_set()
+        self._changed.clear()
+        return has_changed
+
+    def settle(self, *, is_led: bool | None = None) -> None:
+        """Lets a client choose its cluster, and reports two clusters. ``is_led`` is given after an attempt to join an address from the
+        configuration or from an operator: whether one answered."""
+        found = Counter(tag for tag in self._servers.values() if tag)
+        if found and not self.place.is_server:
+            self._choose(min(found, key=lambda tag: (-found[tag], tag)), is_led=bool(is_led))
+        self._own_servers |= {name for name, tag in self._servers.items() if tag and tag == self.cluster}
+        if not self.lacks_servers:
+            self._has_tried = not self._has_addresses
+        elif is_led is not None:
+            self._has_tried = True
+        self._report()
+
+    def _choose(self, largest: str, *, is_led: bool) -> None:
+        if not self.cluster:
+            if None not in self._servers.values():  # older servers may be the cluster of this member
+                self.cluster = largest
+        elif self.lacks_servers and (is_led or self._own_servers & self._servers.keys()):
+            why = "the addresses to join lead to it" if is_led else "it has replaced the former one under the same server name"
+            _log.warning("this node now belongs to another cluster", extra={"was": self.cluster, "is": largest, "reason": why})
+            self.cluster, self._own_servers = largest, set()
+
+    def _report(self) -> None:
+        if self.place.is_wan:
+            return
+        own = self.cluster or next((tag for tag in self._servers.values() if tag), "")
+        strangers = sorted(name for name, tag in self._servers.items() if tag and tag != own)
+        is_alone = self.lacks_servers and not self.place.is_server
+        if not strangers or (is_alone and not self._has_tried):
+            troubles.clear("other_cluster", source=self)
+            return
+        details = f"Server {strangers[0]} is of cluster {self._servers[strangers[0]]}, this node is of cluster {own}."
+        if is_alone:
+            details += (
+                " No server of its own is alive. To change the cluster, run rostra join at this node with the address of that server."
+            )
+        troubles.report("other_cluster", details, about=strangers[0], source=self)
+
+    def end(self) -> None:
+        """The pool has stopped."""
+        troubles.clear("other_cluster", source=self)

@@ -1,0 +1,74 @@
+"""Notices faults of this machine's network that gossip survives, and that would therefore stay unseen."""
+
+from __future__ import annotations
+
+import errno
+import ipaddress
+import math
+import socket
+from typing import Final
+
+from rostra.common.telemetry import troubles
+from rostra.gossip.wire.address import Address
+
+LOOK_S: Final = 3.0
+"""Least time between two looks at the machine's addresses."""
+
+
+class NetworkFaults:
+    """Reports the troubles of one pool. ``address`` is the advertised one. Behind NAT the machine never has it, and so cannot lose it."""
+
+    def __init__(self, pool: str, address: Address) -> None:
+        self._pool = pool.upper()
+        self._address = address
+        self._had_address = has_address(address.host)
+        self._looked_at = -math.inf
+
+    def look(self, now: float, *, is_udp_blocked: bool) -> None:
+        """Call it at each tick of the pool."""
+        if is_udp_blocked:
+            troubles.report("udp_blocked", f"The {self._pool} pool of this node is at {self._address}.", source=self)
+        else:
+            troubles.clear("udp_blocked", source=self)
+        if now - self._looked_at < LOOK_S:
+            return
+        self._looked_at = now
+        has_it = has_address(self._address.host)
+        if has_it:
+            self._had_address = True
+            troubles.clear("address_lost", source=self)
+        elif has_it is not None and self._had_address:
+            troubles.report("address_lost", f"The {self._pool} pool knows this node at {self._address.host}.", source=self)
+
+    def end(self) -> None:
+        """The pool has stopped."""
+        for kind in ("udp_blocked", "address_lost"):
+            troubles.clear(kind, source=self)
+
+
+def has_address(host: str) -> bool | None:
+    """Whether the machine has this IP address; None if that cannot be found out now."""
+    try:
+        with _socket(host) as probe:
+            probe.bind((host, 0))
+    except OSError as error:
+        return False if error.errno == errno.EADDRNOTAVAIL else None
+    return True
+
+
+def other_source(bound: str, target: str) -> str:
+    """The address from which the machine connects to ``target``, if that is not the ``bound`` one; else empty. Sends nothing."""
+    own = ipaddress.ip_address(bound)
+    if own.is_unspecified or own.is_loopback:
+        return ""
+    try:
+        with _socket(target) as probe:
+            probe.connect((target, 1))
+            source = str(probe.getsockname()[0])
+    except OSError:
+        return ""
+    return "" if ipaddress.ip_address(source) == own or source == target else source
+
+
+def _socket(host: str) -> socket.socket:
+    return socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.SOCK_DGRAM)

@@ -1,0 +1,59 @@
+"""Tells blocked UDP from a slow machine (docs/design/gossip.md, "Faults of the network"). Load makes answers late; a firewall loses all."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.gossip.swim.membership import Node
+
+OWN_PROBES: Final = 5
+"""This member is blocked after so many probes that only TCP has answered, without any answer by UDP in between."""
+PEER_PROBES: Final = 2
+"""Another member is named after so many such probes of it."""
+_PEERS_MAX: Final = 1024
+
+
+class OnlyTcp(Struct, frozen=True):
+    """A member answers over TCP, but not over UDP. Told once, until it has answered over UDP again."""
+
+    node: Node
+
+
+class UdpEvidence:
+    """Counts the probes that only TCP has answered."""
+
+    def __init__(self) -> None:
+        self.events: list[OnlyTcp] = []
+        self._since_answer = 0
+        self._since_datagram = 0
+        self._last_target = ""
+        self._has_several_targets = False
+        self._by_peer: dict[str, int] = {}
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the fault is at this member. If only one member is silent and datagrams arrive, it is at that member."""
+        return self._since_answer >= OWN_PROBES and (self._has_several_targets or self._since_datagram >= OWN_PROBES)
+
+    def datagram(self) -> None:
+        """A datagram has arrived."""
+        self._since_datagram = 0
+
+    def answer(self, member: str = "") -> None:
+        """An ack or a nack has arrived, however late: UDP works in both directions. ``member`` has answered a probe."""
+        self._since_answer, self._last_target, self._has_several_targets = 0, "", False
+        self._by_peer.pop(member, None)
+
+    def only_tcp(self, node: Node) -> None:
+        """A probe has ended with an answer over TCP alone."""
+        self._since_answer += 1
+        self._since_datagram += 1
+        self._has_several_targets |= self._last_target not in ("", node.name)
+        self._last_target = node.name
+        if len(self._by_peer) >= _PEERS_MAX:
+            self._by_peer.clear()
+        count = self._by_peer[node.name] = self._by_peer.get(node.name, 0) + 1
+        if count == PEER_PROBES:
+            self.events.append(OnlyTcp(node))
