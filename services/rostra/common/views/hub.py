@@ -137,6 +137,7 @@ class Hub:
         self._written = 0
         """The highest index of a write of this process."""
         if not datacenter:
+            self._watch_driver.check_cluster = lambda upstream, cluster_id: upstream.check_cluster(cluster_id)
             LIVE_TOPICS.set_function(lambda: self._subscriptions.live_count)
             for name, of_keys in (("keys", True), ("catalog", False)):
                 BYTES.labels(name).set_function(partial(self._subscriptions.size, of_keys=of_keys))

@@ -107,6 +107,8 @@ class WatchDriver:
         """Called when the views were dropped, because they are not of the log that the servers have."""
         self.on_hello: Callable[[str, WatchStream], None] = lambda address, stream: None
         """Called before a stream is used. Raises if it must not be."""
+        self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
+        """Raises if a stream to this cluster must not be used, or no longer."""
         self._causes = Causes()
         self._loading: Topic | None = None
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
@@ -267,6 +269,7 @@ class WatchDriver:
         stream = self._connect(upstream).watch(self.subscriptions.history.place, receipts=True).patient(self.patience_factor)
         try:
             async with stream:
+                self.check_cluster(upstream, stream.cluster_id)
                 self.on_hello(upstream.address, stream)
                 self._open(stream, upstream)
                 await run_until_first_ends(
@@ -323,6 +326,9 @@ class WatchDriver:
         if was_put_back:
             about = {"upstream": address, "seen_index": self.subscriptions.history.place.index}
             log.warning("the log of the servers was put back: dropping all views and rights", extra=about)
+        elif self.subscriptions.cluster_id:
+            about = {"upstream": address, "was": self.subscriptions.cluster_id}
+            log.warning("the servers are of another cluster: dropping all views and rights", extra=about)
         self.subscriptions.forget()
         self.on_other_log()
 
@@ -521,6 +527,7 @@ class WatchDriver:
             await self.attention.doze(silence.next_look - self._loop.time())
             await asyncio.sleep(silence.next_look - self._loop.time())
             now = self._loop.time()
+            self.check_cluster(upstream, stream.cluster_id)
             self.attention.look(now, is_busy=bool(self.barriers.depth or self._coming))
             self._check_alternatives()
             metrics.QUEUE_DEPTH.labels("barriers").set(self.barriers.depth)
