@@ -367,14 +367,14 @@ class CatalogRole:
     async def _back_up(self) -> None:
         node, settings = self._identity.name, self._settings.backups
         if settings is None:
-            await announce(node, self.members, self._gossip, lambda: None)
+            await announce(node, self.members, self._gossip, lambda: None, lambda: self.driver.cluster_id)
             return
         from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
 
         schedule = BackupSchedule(self._parts, settings.to, settings.interval_s, settings.keep)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
-            await announce(node, self.members, self._gossip, lambda: schedule.report)
+            await announce(node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id)
 
     async def _say_alive(self) -> None:
         while True:
