@@ -105,6 +105,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
             timing=DEVELOPMENT_TIMING if settings.dev else scaled_timing(settings.server.raft_multiplier),
             folder=assembly.path / "consensus" if assembly.path is not None else None,
             expect=settings.server.voters_expected,
+            looks_first=bool(settings.join.start_join or settings.join.retry_join) and not settings.dev,
             first_index=settings.server.raft_first_index,
             server_address=host_port(identity.address, settings.ports.server),
             snapshot_threshold=settings.server.raft_snapshot_threshold,

@@ -14,6 +14,7 @@ from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE
+from rostra.gossip.belonging import Place
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.serf.members import RECONNECT_TIMEOUT_TAG
@@ -81,6 +82,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         retry_join=_retry(join.retry_join, join.retry_interval_s, join.retry_max),
         storage=_storage("lan", settings, data),
         rejoins_after_leave=join.rejoin_after_leave,
+        place=Place(identity.datacenter, identity.server, is_enough=identity.server and settings.server.voters_expected == 1),
     )
 
 
@@ -101,6 +103,7 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         start_join=join.start_join_wan,
         retry_join=_retry(join.retry_join_wan, join.retry_interval_wan_s, join.retry_max_wan),
         storage=_storage("wan", settings, data),
+        place=Place(identity.datacenter, is_server=True, is_wan=True),
     )
 
 

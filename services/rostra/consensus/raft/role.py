@@ -46,6 +46,7 @@ class ConsensusSettings(Struct, frozen=True):
     """- ``folder``: holds the log and the snapshots. None keeps them in memory.
     - ``expect``: the number of servers with which an empty store starts a cluster. 1: at once, with this server alone. 0: never; the server
       waits until a cluster adds it.
+    - ``looks_first``: with ``expect`` 1, the server first looks for a cluster among the servers that gossip finds.
     - ``first_index``: where the log of a cluster begins that this server starts alone.
     - ``primary_grace_s``: a leader without a state machine hands over leadership after this time.
     - ``check_command``: raises ``BadRequest`` for bytes from outside the process that the state machine could not apply. Once such bytes
@@ -55,6 +56,7 @@ class ConsensusSettings(Struct, frozen=True):
     timing: Timing
     folder: Path | None = None
     expect: int = 1
+    looks_first: bool = False
     first_index: int = 1
     server_address: str = ""
     snapshot_threshold: int = 16_384
@@ -122,7 +124,7 @@ class ConsensusRole:
 
     async def start(self) -> None:
         """Starts a new cluster if the store is empty and this server is to start one alone."""
-        if self._settings.expect == 1 and not self.consensus.core.cluster_id:
+        if self._settings.expect == 1 and not self._settings.looks_first and not self.consensus.core.cluster_id:
             cluster_id = self.consensus.bootstrap(node_name=self._identity.name, address=self._settings.server_address)
             log.info("cluster bootstrapped", extra={"cluster": cluster_id})
 
@@ -137,6 +139,8 @@ class ConsensusRole:
                 group.create_task(self._watch_for_duplicate_id(), name="consensus: other processes of this node")
                 if self._settings.expect > 1:
                     group.create_task(self._bootstrapper.run(), name="consensus: bootstrap")
+                elif self._settings.expect == 1 and self._settings.looks_first:
+                    group.create_task(self._bootstrapper.start_alone(), name="consensus: bootstrap")
                 if self._check is not None:
                     group.create_task(self._check.verdict(), name="consensus: check of the log")
                 await self.consensus.run()
