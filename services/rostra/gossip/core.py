@@ -144,7 +144,7 @@ class Core:
     @property
     def is_udp_blocked(self) -> bool:
         """Whether the probes of this member are answered only over TCP."""
-        return self._prober.udp.is_blocked and not self.membership.is_alone
+        return self._prober.udp.is_blocked
 
     def stats(self) -> dict[str, int]:
         """Returns gauges, for metrics and operators."""

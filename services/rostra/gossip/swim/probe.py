@@ -108,7 +108,7 @@ class Prober(Struct):
             self.next_probe_at = now + self.timing.probe_interval_s
             if (target := self._next_target(now)) is not None:
                 outputs.append(self._begin(target, now))
-            else:
+            elif sum(not node.state.is_gone for node in self.membership.nodes.values()) == 1:
                 self.udp.answer()  # no member is left whose answers could be missed
         return outputs
 

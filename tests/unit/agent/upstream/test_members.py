@@ -8,12 +8,13 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.agent.upstream.members import RaftByGossip, ServersByGossip
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
-from rostra.errors import Unavailable
+from rostra.errors import NotServed, Unavailable
 
 JOINS = ("10.0.0.9:8301",)
 ALIVE, FAILED, LEAVING, LEFT = MemberStatus.ALIVE, MemberStatus.FAILED, MemberStatus.LEAVING, MemberStatus.LEFT
@@ -121,3 +122,29 @@ async def test_the_peers_are_the_servers_that_are_followed_and_gossip_is_asked_o
     assert await raft.peers() == ["10.0.0.9:8300"]
     await world.tell(Members([CLIENT, server(2, FAILED), server(1), server(3, LEFT)], settled=True))
     assert await raft.peers() == ["10.0.0.1:8300", "10.0.0.2:8300"]
+
+
+def of_cluster(member: Member, cluster: str) -> Member:
+    return replace(member, tags={**member.tags, "cluster": cluster})
+
+
+async def test_servers_of_another_cluster_are_left_out_and_a_hello_counts_more_than_a_tag(world: World) -> None:
+    await world.tell(Members([CLIENT, of_cluster(server(1), "a"), of_cluster(server(2), "b"), of_cluster(server(3), "")], settled=True))
+    _, stranger, starting = world.servers.candidates()
+    stranger.check_cluster("b")
+    await world.tell(change(of_cluster(CLIENT, "a")), change(of_cluster(server(1, FAILED), "a")))
+    assert world.found == ["10.0.0.3:8300"]
+    for upstream in (stranger, starting):
+        with pytest.raises(NotServed, match="is of cluster b, this node is of cluster a"):
+            upstream.check_cluster("b")
+    starting.check_cluster("a")
+
+
+async def test_among_older_servers_a_process_keeps_to_its_cluster_while_a_server_of_it_is_alive(world: World) -> None:
+    await world.tell(Members([CLIENT, server(1), server(2)], settled=True))
+    own, stranger = world.servers.candidates()
+    own.check_cluster("a")
+    with pytest.raises(NotServed):
+        stranger.check_cluster("b")
+    await world.tell(change(server(1, FAILED)))
+    stranger.check_cluster("b")

@@ -1,0 +1,103 @@
+"""Which cluster a member belongs to, and when it reports two."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.telemetry import troubles
+from rostra.gossip.belonging import Belonging, Place
+
+ALIVE, FAILED = MemberStatus.ALIVE, MemberStatus.FAILED
+CLIENT, SERVER = Place("dc1", is_server=False), Place("dc1", is_server=True)
+
+
+@pytest.fixture(autouse=True)
+def _no_troubles() -> Iterator[None]:
+    troubles.forget_all()
+    yield
+    troubles.forget_all()
+
+
+def server(name: str, cluster: str | None, status: MemberStatus = ALIVE, datacenter: str = "dc1") -> Member:
+    tags = {"role": "rostra", "dc": datacenter, "port": "8300"} | ({} if cluster is None else {"cluster": cluster})
+    return Member(name, "10.0.0.1", 8301, tags, status, incarnation=1)
+
+
+def member(place: Place = CLIENT, cluster: str = "", *, has_addresses: bool = True) -> Belonging:
+    return Belonging("me", place, cluster, has_addresses=has_addresses)
+
+
+def tell(belonging: Belonging, *members: Member) -> None:
+    if sum(map(belonging.take, members)):
+        belonging.settle()
+
+
+def reported() -> list[tuple[str, str]]:
+    return [(each.kind, each.about) for each in troubles.present()]
+
+
+def test_a_new_client_takes_the_cluster_with_the_most_servers() -> None:
+    client = member()
+    assert (client.tags, client.lacks_servers) == ({}, True)
+    tell(client, server("s1", "b"), server("s2", "b"), server("s3", "a"))
+    assert (client.tags, reported()) == ({"cluster": "b"}, [("other_cluster", "s3")])
+    tell(client, server("s3", "a", FAILED))
+    assert not reported()
+
+
+def test_a_client_of_older_servers_is_not_won_by_a_newer_stranger() -> None:
+    client = member()
+    tell(client, server("old", None), server("stranger", "b"))
+    client.settle(is_led=True)
+    assert (client.cluster, client.lacks_servers) == ("", False)
+
+
+@pytest.mark.parametrize("tag", ["a", "", None])
+def test_a_client_stays_while_a_server_may_be_its_own(tag: str | None) -> None:
+    client = member(cluster="a")
+    tell(client, server("s1", tag), server("x", "b"), server("y", "b"))
+    client.settle(is_led=True)
+    assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
+
+
+def test_without_a_server_of_its_own_a_client_follows_only_where_it_is_led(caplog: pytest.LogCaptureFixture) -> None:
+    client = member(cluster="a")
+    tell(client, server("x", "b"))
+    assert (client.cluster, client.lacks_servers, reported()) == ("a", True, [])
+    client.settle(is_led=False)
+    assert (client.cluster, reported()) == ("a", [("other_cluster", "x")])
+    client.settle(is_led=True)
+    assert (client.cluster, client.lacks_servers, reported()) == ("b", False, [])
+    assert "this node now belongs to another cluster" in caplog.text
+
+
+def test_a_client_without_addresses_follows_a_server_that_has_replaced_its_own_and_no_other() -> None:
+    client = member(has_addresses=False)
+    tell(client, server("s1", "a"))
+    tell(client, server("s1", ""))
+    tell(client, server("s1", "b"))
+    assert (client.cluster, reported()) == ("b", [])
+    tell(client, server("s1", "b", FAILED), server("x", "c"))
+    assert (client.cluster, reported()) == ("b", [("other_cluster", "x")])
+    assert "rostra join" in troubles.present()[0].details
+
+
+def test_a_server_is_of_the_cluster_that_its_catalog_names_and_never_follows() -> None:
+    own = member(SERVER, "remembered")
+    tell(own, server("me", ""), server("s2", "b"), server("old", None))
+    assert (own.tags, reported()) == ({"cluster": ""}, [])
+    tell(own, server("me", "a"), server("old", None, FAILED))
+    own.settle(is_led=True)
+    assert (own.cluster, own.lacks_servers, reported()) == ("a", True, [("other_cluster", "s2")])
+
+
+def test_the_only_server_lacks_none_and_in_the_wan_pool_only_other_datacenters_count() -> None:
+    assert not member(Place("dc1", is_server=True, is_enough=True)).lacks_servers
+    wan = member(Place("dc1", is_server=True, is_wan=True))
+    tell(wan, server("s2.dc1", None))
+    assert wan.lacks_servers
+    tell(wan, server("s1.dc2", "a", datacenter="dc2"), server("s1.dc3", "b", datacenter="dc3"))
+    assert (wan.lacks_servers, wan.tags, reported()) == (False, {}, [])
