@@ -10,6 +10,8 @@ import asyncio
 import contextlib
 import logging
 from collections import Counter
+from collections.abc import Iterable
+from typing import Final
 
 from msgspec import Struct
 
@@ -18,6 +20,9 @@ from rostra.common.model.servers import CLUSTER_TAG, is_server
 from rostra.common.telemetry import troubles
 
 _log = logging.getLogger("rostra.gossip")
+
+SUCCEEDS_TAG: Final = "succeeds"
+"""The cluster whose clients a server takes over: it was told to join them, and they had no server."""
 
 
 class Place(Struct, frozen=True):
@@ -41,14 +46,17 @@ class Belonging:
         self._servers: dict[str, str | None] = {}
         """The tags of the other living servers, by name. None: a version before 0.4. Empty: the server does not know its cluster yet."""
         self._own_servers: set[str] = set()
-        """The names of the servers that had this member's cluster in this run."""
+        """The names of the servers that had this member's cluster in this run, or that take over its clients."""
+        self._succeeds = ""
         self._has_tried = not has_addresses
         self._changed = asyncio.Event()
 
     @property
     def tags(self) -> dict[str, str]:
         """What this member adds to its tags."""
-        return {CLUSTER_TAG: self.cluster} if not self.place.is_wan and (self.cluster or self.place.is_server) else {}
+        if self.place.is_wan or not (self.cluster or self.place.is_server):
+            return {}
+        return {CLUSTER_TAG: self.cluster} | ({SUCCEEDS_TAG: self._succeeds} if self._succeeds else {})
 
     @property
     def lacks_servers(self) -> bool:
@@ -57,7 +65,7 @@ class Belonging:
 
     def take(self, member: Member) -> bool:
         """Takes a change of a member. Returns whether ``settle`` must be called, after the other changes of the same moment."""
-        before = (self._servers.get(member.name, False), self.cluster)
+        before = (self._servers.get(member.name, False), self.cluster, len(self._own_servers))
         datacenter, tag = member.tags.get("dc", ""), member.tags.get(CLUSTER_TAG)
         if member.name == self._name:
             self.cluster = (tag or "") if self.place.is_server else self.cluster
@@ -67,9 +75,11 @@ class Belonging:
             and (datacenter != self.place.datacenter) is self.place.is_wan
         ):
             self._servers[member.name] = None if self.place.is_wan else tag
+            if member.tags.get(SUCCEEDS_TAG) == self.cluster:
+                self._own_servers.add(member.name)
         else:
             self._servers.pop(member.name, None)
-        if before == (self._servers.get(member.name, False), self.cluster):
+        if before == (self._servers.get(member.name, False), self.cluster, len(self._own_servers)):
             return False
         self._changed.set()
         return True
@@ -96,12 +106,21 @@ class Belonging:
             self._has_tried = True
         self._report()
 
+    def take_over(self, members: Iterable[Member]) -> None:
+        """Call it after this member was told to join. If it is a server, clients that have lost all their servers then follow it."""
+        if not (self.place.is_server and self.cluster):
+            return
+        served = {"", self.cluster, *self._servers.values()}
+        tags = (member.tags.get(CLUSTER_TAG, "") for member in members if member.status is MemberStatus.ALIVE)
+        if None not in served and (orphans := Counter(tag for tag in tags if tag not in served)):
+            self._succeeds = orphans.most_common(1)[0][0]
+
     def _choose(self, largest: str, *, is_led: bool) -> None:
         if not self.cluster:
             if None not in self._servers.values():  # older servers may be the cluster of this member
                 self.cluster = largest
         elif self.lacks_servers and (is_led or self._own_servers & self._servers.keys()):
-            why = "the addresses to join lead to it" if is_led else "it has replaced the former one under the same server name"
+            why = "the addresses to join lead to it" if is_led else "its server has replaced those of the former one"
             _log.warning("this node now belongs to another cluster", extra={"was": self.cluster, "is": largest, "reason": why})
             self.cluster, self._own_servers = largest, set()
 
@@ -117,7 +136,7 @@ class Belonging:
         details = f"Server {strangers[0]} is of cluster {self._servers[strangers[0]]}, this node is of cluster {own}."
         if is_alone:
             details += (
-                " No server of its own is alive. To change the cluster, run rostra join at this node with the address of that server."
+                " No server of its own is alive. To change the cluster, run rostra join at that server, with the address of this node."
             )
         troubles.report("other_cluster", details, about=strangers[0], source=self)
 

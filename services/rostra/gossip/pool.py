@@ -56,6 +56,8 @@ _REPORT_REFUSALS_EVERY_S: Final = 60.0
 _REMEMBER_S: Final = 3600.0
 """How long the address of a member of the last run is kept if nothing is heard of the member."""
 _SOUGHT_UNHEARD: Final = 8
+_TAKE_OVER_S: Final = 30.0
+"""How long after a join a server takes over clients without servers: gossip may still show their lost servers alive."""
 _FIRST_INCARNATION_MAX: Final = 1 << 31
 """Half of what the wire can express: refutations need higher ones."""
 
@@ -135,6 +137,7 @@ class Pool:
         self._persistence = Persistence(config.pool, config.storage, self._known_peers)
         self._name_lost: asyncio.Future[Conflict] | None = None
         self._belonging: Belonging | None = None
+        self._takes_over_until = 0.0
 
     def bind(self) -> Address:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
@@ -397,6 +400,11 @@ class Pool:
     def _settle_cluster(self, *, is_led: bool | None = None) -> None:
         if self._belonging is None or not self.ready.is_set() or self._core.serf.members.is_leaving:
             return
+        now = asyncio.get_running_loop().time()
+        if is_led and self._belonging.place.is_server:
+            self._takes_over_until = now + _TAKE_OVER_S
+        if now < self._takes_over_until:
+            self._belonging.take_over(self.members())
         self._belonging.settle(is_led=is_led)
         own = self.local_member().tags
         if (tags := {**own, **self._belonging.tags}) != own:

@@ -108,7 +108,7 @@ def test_two_clusters_in_one_pool_are_reported_and_clients_keep_to_their_own(age
     client = agents.start("client", PATIENT, f"-retry-join={own.host}")
     write(client, "own")
     write(stranger, "other")
-    stranger.cli("join", client.host)
+    client.cli("join", stranger.host)
     for agent in (own, stranger, client):
         eventually(partial(has_trouble, agent), 20, f"{agent.name} reports two clusters")
     assert value(client) == "own"
@@ -124,9 +124,11 @@ def test_two_clusters_in_one_pool_are_reported_and_clients_keep_to_their_own(age
     assert value(client) == ""
     own.start()
     eventually(lambda: value(client) == "own", 30, "the client reads its own cluster again")
-    stranger.kill()
-    for agent in (own, client):
-        eventually(lambda: not has_trouble(agent), 20, f"the trouble ends at {agent.name}")  # noqa: B023
+
+    own.running.send(signal.SIGINT)
+    stranger.cli("join", client.host)
+    eventually(lambda: value(client) == "other", 30, "the client follows the server that was told to join it")
+    eventually(lambda: not has_trouble(stranger) and not has_trouble(client), 20, "the trouble ends")
 
 
 def test_a_server_with_bootstrap_and_an_empty_disk_joins_the_cluster_that_it_can_see(agents: Agents) -> None:

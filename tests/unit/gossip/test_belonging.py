@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.telemetry import troubles
@@ -92,6 +93,21 @@ def test_a_server_is_of_the_cluster_that_its_catalog_names_and_never_follows() -
     tell(own, server("me", "a"), server("old", None, FAILED))
     own.settle(is_led=True)
     assert (own.cluster, own.lacks_servers, reported()) == ("a", True, [("other_cluster", "s2")])
+
+
+def test_clients_without_servers_follow_a_server_that_was_told_to_join_them() -> None:
+    new, client = member(SERVER), member(cluster="a")
+    orphan = Member("c", "10.0.0.2", 8301, {"role": "rostra-client", "dc": "dc1", "cluster": "a"}, ALIVE, incarnation=1)
+    tell(new, server("me", "b"), server("old", "a"))
+    new.take_over([orphan])
+    assert new.tags == {"cluster": "b"}
+    tell(new, server("old", "a", FAILED))
+    new.take_over([orphan])
+    shown = server("new", "b")
+    tell(client, shown)
+    assert client.cluster == "a"
+    tell(client, replace(shown, tags={**shown.tags, **new.tags}))
+    assert (client.cluster, reported()) == ("b", [])
 
 
 def test_the_only_server_lacks_none_and_in_the_wan_pool_only_other_datacenters_count() -> None:
