@@ -28,7 +28,7 @@ from rostra.catalog.cluster.server_health import Observation, ServerHealth
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import choose_server, is_server, server_address
+from rostra.common.model.servers import CLUSTER_TAG, choose_server, cluster_tag, is_server, server_address
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import NotLeader, RostraError
 
@@ -93,10 +93,10 @@ class Situation(Struct, frozen=True):
 
 def servers_by_id(servers: Collection[Member], configuration: Configuration) -> Mapping[str, Member]:
     """Gossip's servers by node ID. If several servers have the same ID, the one at the address known to Raft counts. If none is at that
-    address, the ID is left out."""
+    address, the ID is left out. So are servers of another cluster: the attempt to add one would block every other change."""
     claims: dict[str, list[Member]] = {}
     for server in servers:
-        if node_id := server.tags.get("id"):
+        if (node_id := server.tags.get("id")) and server.tags.get(CLUSTER_TAG, "") in ("", cluster_tag(configuration.cluster_id)):
             claims.setdefault(node_id, []).append(server)
     known = {member.node_id: member.address for member in configuration.members}
     chosen = {node_id: choose_server(found, known.get(node_id, "")) for node_id, found in claims.items()}
@@ -133,8 +133,9 @@ def _is_ready_to_vote(learner: RaftMember, seen: Situation, settings: AutopilotC
 
 
 def _found_by_gossip(seen: Situation) -> Change | None:
-    """The change for a server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear."""
-    for node_id, server in sorted(seen.servers.items()):
+    """The change for a server that gossip shows alive, but that Raft does not know, knows at another address, or does not hear. The
+    leader comes first, because the others forward requests to its address in the configuration."""
+    for node_id, server in sorted(seen.servers.items(), key=lambda each: (each[0] != seen.configuration.leader_id, each[0])):
         if server.status is not MemberStatus.ALIVE:
             continue
         known = [member for member in seen.configuration.members if member.node_id == node_id]

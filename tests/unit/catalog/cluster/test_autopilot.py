@@ -62,6 +62,18 @@ def test_a_server_that_runs_on_a_copy_of_anothers_folder_is_not_followed(others:
     assert (found["3"].address if "3" in found else None) == where
 
 
+def test_a_server_of_another_cluster_does_not_count() -> None:
+    servers = [replace(server(name), tags={**server(name).tags, "cluster": tag}) for name, tag in zip("123", ("own", "", "x"), strict=True)]
+    assert set(servers_by_id(servers, Configuration(7, "own", THREE, leader_id="1"))) == {"1", "2"}
+
+
+def test_of_several_servers_at_new_addresses_the_leader_is_followed_first() -> None:
+    moved = {name: server(name, address=f"10.0.1.{name}") for name in "123"}
+    change = decide(Situation(Configuration(7, "own", THREE, leader_id="3"), moved, {}, (), True, 100, NOW), SETTINGS)
+    assert change is not None
+    assert (change.kind, change.member.node_id) == (ChangeKind.MOVE, "3")
+
+
 def test_nothing_is_done_while_gossip_and_raft_agree() -> None:
     assert decided(THREE, ALL) is None
 
