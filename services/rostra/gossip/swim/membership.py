@@ -13,7 +13,7 @@ import math
 import random
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias, assert_never
+from typing import Final, NamedTuple, TypeAlias, assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -28,6 +28,8 @@ from rostra.gossip.wire.errors import Reason, WireError
 from rostra.gossip.wire.messages import Alive, Dead, Row, RowState, Suspect, encode_message, encode_row
 from rostra.gossip.wire.versions import Versions, check_compatible
 
+CLAIMS_MAX: Final = 256
+"""Most claims that are remembered. A further claimant gets the name only by a later message."""
 _INCARNATION_MAX: Final = 2**32 - 1
 _LIVING: Final = (RowState.ALIVE, RowState.SUSPECT)
 
@@ -55,6 +57,13 @@ class Node(Struct, frozen=True):
     incarnation: int
     state: NodeState
     changed_at: float
+
+
+class Place(NamedTuple):
+    """A process: its name in the pool, and its address."""
+
+    name: str
+    address: Address
 
 
 class NodeJoined(Struct, frozen=True):
@@ -89,7 +98,7 @@ class Refuted(Struct, frozen=True):
 
 
 class NameClaimed(Struct, frozen=True):
-    """A second process, at ``address``, uses the name of ``node``."""
+    """A message names ``node`` with another address. The member has moved, the message is old, or there is a second process."""
 
     node: Node
     address: Address
@@ -141,6 +150,8 @@ class Membership:
         self._living_versions: Counter[Versions] = Counter()
         self._ring: list[str] = [local.name]
         self._suspicions: dict[str, Suspicion] = {}
+        self._claims: dict[Place, Alive] = {}
+        self._displaced_by: set[Place] = set()
         self._no_verdict_before = math.inf
         self._events: list[NodeEvent] = [NodeJoined(local)]
         self._keep(local)
@@ -161,6 +172,16 @@ class Membership:
     def ring(self) -> Sequence[str]:
         """Names in the order of probing. New names are inserted at a random position (SWIM section 4.3)."""
         return self._ring
+
+    @property
+    def claims(self) -> Mapping[Place, Alive]:
+        """The last message of each process that was refused because a member has its name. ``namesakes`` decides when it is forgotten."""
+        return self._claims
+
+    @property
+    def is_displaced(self) -> bool:
+        """Whether other members know a second process under this member's name. Then what this one says of its name hits that one."""
+        return bool(self._displaced_by)
 
     @property
     def is_alone(self) -> bool:
@@ -209,18 +230,13 @@ class Membership:
                 self._events.append(NodeJoined(heard))
             return
         if address != known.address and not self._may_move(known, message, now):
+            self._note_claim(Place(name, address), message)
             self._events.append(NameClaimed(known, address))
             return
         if name == self._name:
             self._on_alive_about_us(message, known)
             return
-        changed_at = known.changed_at if known.state is NodeState.ALIVE else now
-        heard = Node(name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
-        self._becomes_alive(heard, message)
-        if known.state.is_gone:
-            self._events.append(NodeJoined(heard))
-        else:
-            self._events.append(NodeUpdated(heard, meta_changed=heard.meta != known.meta))
+        self._replace(known, address, message, versions, now)
 
     def on_suspect(self, message: Suspect, now: float) -> None:
         known = self._nodes.get(message.node)
@@ -267,6 +283,9 @@ class Membership:
         if known.name == self._name and not self.is_leaving:
             self._refute(message.incarnation)
             return
+        if self._claims and known.name != self._name and self._may_mean_claimant(known, message):
+            self.on_suspect(Suspect(incarnation=message.incarnation, node=known.name, accuser=self._name), now)
+            return
         self._suspicions.pop(known.name, None)
         self._broadcasts.add(encode_message(message), known.name)
         gone = replace(known, incarnation=message.incarnation, state=state, changed_at=now)
@@ -300,6 +319,8 @@ class Membership:
                     Alive(incarnation=row.incarnation, node=row.name, ip=row.ip, port=row.port, meta=row.meta, versions=row.versions),
                     now,
                 )
+                if row.name == self._name and (place := Place(row.name, Address(row.ip, row.port))) in self._claims:
+                    self._displaced_by.add(place)
             case RowState.LEFT:
                 self.on_dead(Dead(incarnation=row.incarnation, node=row.name, accuser=row.name), now)
             case RowState.DEAD | RowState.SUSPECT:
@@ -355,6 +376,44 @@ class Membership:
         """Returns all members as encoded rows, for a push-pull."""
         return self._rows.keys()
 
+    # Claims
+
+    def reconsider(self, place: Place, now: float) -> None:
+        """Gives a claimant the name if the rules permit it by now."""
+        claim, known = self._claims.get(place), self._nodes.get(place.name)
+        if claim is None or place.name == self._name:
+            return
+        if self._may_move(known, claim, now) if known is not None else len(self._nodes) < limits.MEMBERS:
+            self.on_alive(claim, now)
+
+    def grant(self, place: Place, now: float) -> None:
+        """Gives a claimant the name in any case. The member that had it becomes a claimant."""
+        claim, known = self._claims[place], self._nodes[place.name]
+        self._replace(known, place.address, claim, Versions.parse(claim.versions), now)
+        self._note_claim(Place(known.name, known.address), alive_message(known))
+
+    def disown(self, place: Place) -> None:
+        """Broadcasts that the run of this member at another address has ended. A leave would remove its node from the catalog."""
+        if (claim := self._claims.get(place)) is not None:
+            self._broadcasts.add(encode_message(Dead(incarnation=claim.incarnation, node=self._name, accuser=str(self.local.address))))
+            self.drop_claim(place)
+
+    def drop_claim(self, place: Place) -> None:
+        self._claims.pop(place, None)
+        self._displaced_by.discard(place)
+
+    def _note_claim(self, place: Place, message: Alive) -> None:
+        former = self._claims.get(place)
+        if former.incarnation <= message.incarnation if former is not None else len(self._claims) < CLAIMS_MAX:
+            self._claims[place] = message
+
+    def _may_mean_claimant(self, known: Node, message: Dead) -> bool:
+        """Whether the message may be about a second process with this name: it has no address. Then it counts only as a suspicion, which a
+        living member refutes."""
+        incarnations = [claim.incarnation for place, claim in self._claims.items() if place.name == known.name]
+        is_its_leave = message.accuser == message.node and message.incarnation in incarnations
+        return is_its_leave or (bool(incarnations) and message.incarnation > known.incarnation)
+
     # Rules
 
     def _checked(self, message: Alive, address: Address) -> Versions:
@@ -409,21 +468,25 @@ class Membership:
         self._keep(local)
         self._broadcast_alive(local)
 
-    def _becomes_alive(self, node: Node, message: Alive) -> None:
+    def _replace(self, known: Node, address: Address, message: Alive, versions: Versions, now: float) -> None:
+        changed_at = known.changed_at if known.state is NodeState.ALIVE else now
+        heard = Node(known.name, address, message.meta, versions, message.incarnation, NodeState.ALIVE, changed_at)
+        # A member that has not heard of the end at the old address would refuse the new one. So that news stays in the queue.
+        self._becomes_alive(heard, message, overtakes=address == known.address or message.incarnation <= known.incarnation)
+        if known.state.is_gone:
+            self._events.append(NodeJoined(heard))
+        else:
+            self._events.append(NodeUpdated(heard, meta_changed=heard.meta != known.meta))
+
+    def _becomes_alive(self, node: Node, message: Alive, *, overtakes: bool = True) -> None:
+        if self._claims:
+            self.drop_claim(Place(node.name, node.address))
         self._suspicions.pop(node.name, None)
         self._keep(node)
-        self._broadcasts.add(encode_message(message), node.name)
+        self._broadcasts.add(encode_message(message), node.name if overtakes else None)
 
     def _broadcast_alive(self, node: Node) -> None:
-        message = Alive(
-            incarnation=node.incarnation,
-            node=node.name,
-            ip=node.address.ip,
-            port=node.address.port,
-            meta=node.meta,
-            versions=bytes(node.versions),
-        )
-        self._broadcasts.add(encode_message(message), node.name)
+        self._broadcasts.add(encode_message(alive_message(node)), node.name)
 
     # Records
 
@@ -446,6 +509,12 @@ class Membership:
             self._living_versions[node.versions] -= 1
             if not self._living_versions[node.versions]:
                 del self._living_versions[node.versions]
+
+
+def alive_message(node: Node) -> Alive:
+    """The message with which a member says that it is alive."""
+    ip, port = node.address
+    return Alive(incarnation=node.incarnation, node=node.name, ip=ip, port=port, meta=node.meta, versions=bytes(node.versions))
 
 
 def _row(node: Node) -> bytes:

@@ -1,0 +1,188 @@
+"""Finds out whether a claim to a name comes from a second process, or from a member that has moved (docs/design/gossip.md#namesakes).
+
+Both addresses are pinged in rounds. A ping has the name, so only a process with this name answers it, of whatever version. If both answer,
+there is a namesake. A claimant that answers gets the name as soon as ``membership`` permits it, without another message.
+
+A member with this member's node ID, or with its name in another case, is pinged in the same way: to the catalog, it is the same node.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections.abc import Callable, Iterable
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.gossip.swim.membership import CLAIMS_MAX, Membership, Node, Place, alive_message
+from rostra.gossip.swim.probe import Send
+from rostra.gossip.wire.address import Address
+from rostra.gossip.wire.messages import Ack, Alive, Ping
+from rostra.gossip.wire.tags import decode_tags
+
+_SURE_ROUNDS: Final = 3
+"""Both processes must answer in so many rounds. A process that has just been replaced may still answer once."""
+_SILENT_ROUNDS: Final = 5
+"""A process that misses so many rounds no longer counts as living. After twice as many, its claim is forgotten."""
+_FIRST_SEQUENCE: Final = 2**31
+"""The failure detector counts from 0, once a second."""
+
+
+class Namesake(Struct, frozen=True):
+    """The member at ``holder`` and the process at ``rival`` both live and stand for one node. If not ``lasts``, that has ended."""
+
+    holder: Place
+    rival: Place
+    lasts: bool
+
+
+class _Watch(Struct):
+    """One rival. ``sequence`` is that of its pings, and the next number is that of the pings of the holder."""
+
+    sequence: int
+    rounds: int = 0
+    answers: int = 0
+    answered_in: int = 0
+    holder_answers: int = 0
+    holder_answered_in: int = 0
+    told: Namesake | None = None
+
+    @property
+    def lives(self) -> bool:
+        return self.answers > 0 and self.rounds - self.answered_in < _SILENT_ROUNDS
+
+
+class Namesakes:
+    """Watches the claims of ``membership``. ``servers`` returns the addresses of the living servers. The caller takes the events after
+    each ``tick``."""
+
+    def __init__(self, membership: Membership, interval_s: float, servers: Callable[[], Iterable[Address]]) -> None:
+        self._membership = membership
+        self._interval_s = interval_s
+        self._servers = servers
+        self._relatives: set[Place] = set()
+        self._watches: dict[Place, _Watch] = {}
+        self._by_sequence: dict[int, Place] = {}
+        self._numbers = itertools.count(0, 2)
+        self._round_at = 0.0
+        self._events: list[Namesake] = []
+
+    @property
+    def deadline(self) -> float:
+        return self._round_at if self._watches or self._relatives or self._membership.claims else math.inf
+
+    def take_events(self) -> list[Namesake]:
+        events, self._events = self._events, []
+        return events
+
+    def on_joined(self, node: Node) -> None:
+        """Begins to watch a member that has another name in the pool, but would be this node in the catalog."""
+        local = self._membership.local
+        if node.name == local.name or len(self._relatives) >= CLAIMS_MAX:
+            return
+        own_id, its_id = decode_tags(local.meta).get("id"), decode_tags(node.meta).get("id")
+        if own_id and its_id and (own_id == its_id or node.name.lower() == local.name.lower()):
+            self._relatives.add(Place(node.name, node.address))
+
+    def on_ack(self, ack: Ack, now: float) -> bool:
+        """Returns whether the ack answers one of these pings."""
+        rival = self._by_sequence.get(ack.sequence & ~1)
+        if rival is None:
+            return False
+        watch = self._watches[rival]
+        if ack.sequence == watch.sequence:
+            watch.answers, watch.answered_in = watch.answers + 1, watch.rounds
+            self._membership.reconsider(rival, now)
+        else:
+            watch.holder_answers, watch.holder_answered_in = watch.holder_answers + 1, watch.rounds
+        return True
+
+    def on_ping(self, ping: Ping) -> bool:
+        """Returns whether this member has sent the ping itself. Then its machine still has the address of an earlier run, and this process
+        answers the probes for that run, which would never be seen to fail."""
+        rival = self._by_sequence.get(ping.sequence)
+        if rival is None or Address(ping.source_ip, ping.source_port) != self._membership.local.address:
+            return False
+        self._membership.disown(rival)
+        return True
+
+    def prefer(self, name: str, node_id: str, now: float) -> None:
+        """Gives the name to a living claimant with this node ID, if the member that has the name has another one."""
+        holder = self._membership.nodes.get(name)
+        if holder is None or name == self._membership.local.name or decode_tags(holder.meta).get("id") == node_id:
+            return
+        for rival, claim in self._membership.claims.items():
+            watch = self._watches.get(rival)
+            if rival.name == name and watch is not None and watch.lives and decode_tags(claim.meta).get("id") == node_id:
+                self._membership.grant(rival, now)
+                return
+
+    def tick(self, now: float) -> list[Send]:
+        """Runs a round if one is due."""
+        if now < self.deadline:
+            return []
+        self._round_at = now + self._interval_s
+        membership = self._membership
+        for rival, watch in self._watches.items():
+            if watch.rounds - watch.answered_in >= 2 * _SILENT_ROUNDS or self._leaves_to_servers(rival, watch):
+                membership.drop_claim(rival)
+        self._relatives = {each for each in self._relatives if self._living(each.name) == each}
+        rivals = dict.fromkeys((*membership.claims, *sorted(self._relatives)))
+        for rival in [each for each in self._watches if each not in rivals]:
+            watch = self._watches.pop(rival)
+            del self._by_sequence[watch.sequence]
+            self._tell(watch, None)
+        return [send for rival in rivals for send in self._round(rival)]
+
+    def _leaves_to_servers(self, rival: Place, watch: _Watch) -> bool:
+        """Whether this is a client that has watched a namesake of another member for long enough. In time, all members would ping it."""
+        local = self._membership.local
+        is_long = watch.told is not None and watch.rounds > 4 * _SILENT_ROUNDS and watch.told.holder.name != local.name
+        return is_long and local.address not in self._servers()
+
+    def _round(self, rival: Place) -> list[Send]:
+        local = self._membership.local
+        watch = self._watches.get(rival)
+        if watch is None:
+            watch = self._watches[rival] = _Watch(_FIRST_SEQUENCE + next(self._numbers) % _FIRST_SEQUENCE)
+            self._by_sequence[watch.sequence] = rival
+        is_own = rival.name == local.name or rival in self._relatives
+        holder = self._living(local.name if is_own else rival.name)
+        if not watch.lives:
+            watch.answers = watch.holder_answers = 0
+        holder_lives = is_own or (watch.holder_answers >= _SURE_ROUNDS and watch.rounds - watch.holder_answered_in < _SILENT_ROUNDS)
+        found = Namesake(holder, rival, lasts=True) if holder and holder_lives and watch.answers >= _SURE_ROUNDS else None
+        sends = [self._ping(rival, watch.sequence)]
+        if holder is not None and not is_own:
+            sends.append(self._ping(holder, watch.sequence + 1))
+            if found is not None and watch.told is None:  # for a claimant of an older version
+                sends += self._spread(self._membership.claims[rival], holder.address)
+            if found is not None and watch.rounds % _SILENT_ROUNDS == 0:  # both may be one process, see ``on_ping``
+                sends.append(Send(rival.address, (alive_message(self._membership.nodes[rival.name]),)))
+        if rival.name == local.name and watch.rounds % _SILENT_ROUNDS == 0 and not self._membership.is_leaving:
+            sends += self._spread(alive_message(local), rival.address)
+        self._tell(watch, found)
+        watch.rounds += 1
+        return sends
+
+    def _spread(self, claim: Alive, other: Address) -> list[Send]:
+        """Tells the other process and the servers. A refused claim is not gossiped on, so in a large pool they would not hear of it."""
+        return [Send(address, (claim,)) for address in (other, *self._servers()) if address != self._membership.local.address]
+
+    def _living(self, name: str) -> Place | None:
+        node = self._membership.nodes.get(name)
+        return None if node is None or node.state.is_gone else Place(name, node.address)
+
+    def _tell(self, watch: _Watch, found: Namesake | None) -> None:
+        if found != watch.told:
+            if watch.told is not None:
+                self._events.append(Namesake(watch.told.holder, watch.told.rival, lasts=False))
+            if found is not None:
+                self._events.append(found)
+            watch.told = found
+
+    def _ping(self, target: Place, sequence: int) -> Send:
+        local = self._membership.local
+        ping = Ping(sequence=sequence, node=target.name, source_ip=local.address.ip, source_port=local.address.port, source_node=local.name)
+        return Send(target.address, (ping,))
