@@ -18,6 +18,7 @@ One pool:
 ``query_run``    collects the responses to one query
 ``feed``         bounded subscriptions to changes and events
 ``log``          log lines of a pool, rate-limited; ``metrics`` counts the same events
+``namesake_trouble``  reports a second process that stands for a node
 
 The role:
 

@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from rostra.errors import NotFound
 from rostra.gossip.effects import ExchangeDone, ExchangeKind, OpenStream, Output
-from rostra.gossip.serf.departure import Departure, LeaveStep
+from rostra.gossip.serf.departure import Departure, LeaveProgress, LeaveStep
 from rostra.gossip.serf.members import FASTER_WHEN_CUT_OFF
 from rostra.gossip.serf.merging import merge, size
 from rostra.gossip.serf.queries import QueryKey, QueryRequest
@@ -25,7 +25,8 @@ from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.coordinates import CoordinateClient, decode_coordinate, encode_coordinate
 from rostra.gossip.swim.dissemination import Dissemination, SerfQueues
-from rostra.gossip.swim.membership import Admit, Membership, Node, NodeState, admit_all
+from rostra.gossip.swim.membership import Admit, Membership, Node, NodeJoined, NodeState, admit_all
+from rostra.gossip.swim.namesakes import Namesakes
 from rostra.gossip.swim.probe import Acked, Found, PingStream, ProbeOutput, Prober, Send, reply_address
 from rostra.gossip.swim.timing import Timing
 from rostra.gossip.wire.address import Address
@@ -105,6 +106,7 @@ class Core:
         )
         self.serf = SerfLayer(self.membership, self._serf_queues, envelope.keyring, timing, rng, votes_on_names=config.votes_on_names)
         self._prober = Prober(self.membership, self.awareness, timing, rng, now + rng.random() * timing.probe_interval_s)
+        self.namesakes = Namesakes(self.membership, timing.probe_interval_s, self.serf.members.living_servers)
         self._dissemination = Dissemination(
             self.membership, self._node_queue, self._serf_queues, envelope, timing, compress=config.compress
         )
@@ -122,6 +124,7 @@ class Core:
         return min(
             self._prober.deadline,
             self.membership.deadline,
+            self.namesakes.deadline,
             self.serf.deadline,
             # Without broadcasts, the process does not wake up five times a second. The first broadcast after a quiet time is sent at once.
             math.inf if self._dissemination.is_idle else self._gossip_at,
@@ -181,11 +184,13 @@ class Core:
     def _on_message(self, message: PacketMessage, source: Address, now: float) -> None:
         match message:
             case Ping():
-                self._on_ping(message, source, now)
+                if not self.namesakes.on_ping(message):
+                    self._on_ping(message, source, now)
             case IndirectPing():
                 self._probe_output([self._prober.on_indirect_ping(message, source, now)], now)
             case Ack():
-                self._on_ack(message, now)
+                if not self.namesakes.on_ack(message, now):
+                    self._on_ack(message, now)
             case Nack():
                 self._prober.on_nack(message)
             case Alive():
@@ -334,6 +339,7 @@ class Core:
         if self.is_finished:
             return
         self._probe_output(self._prober.tick(now), now)
+        self._watch_namesakes(now)
         self.membership.expire(now)
         self.serf.tick(now)
         self._continue_merges(now)
@@ -356,6 +362,13 @@ class Core:
             self._forward_events(now)
             self._output.events.append(progress)
             self.is_finished = progress.step is LeaveStep.DONE
+
+    def _watch_namesakes(self, now: float) -> None:
+        was_displaced = self.membership.is_displaced
+        self._output.packets += [self._dissemination.alone(send.address, send.messages[0]) for send in self.namesakes.tick(now)]
+        self._output.events += self.namesakes.take_events()
+        if was_displaced and not self.membership.is_displaced and self._departure is None:
+            self.serf.announce_join(now)  # some may have applied the leave intent of the other process to this one
 
     def _reap(self, now: float) -> None:
         """Removes members that have been gone for long enough or that are to be pruned."""
@@ -388,6 +401,11 @@ class Core:
         if self.serf.members.member(name) is None and address.is_usable and self._departure is None:
             self._output.packets.append(self._dissemination.alone(address, self._prober.search(name, address)))
 
+    def prefer(self, name: str, node_id: str, now: float) -> None:
+        """Gives the name to the process with this node ID, if it is alive and a second one has the name."""
+        self.namesakes.prefer(name, node_id, now)
+        self._forward_events(now)
+
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:
         """Lists an unknown member as failed. With port 0, nothing is sent to its address."""
         self.serf.recall(name, address, tags, now)
@@ -396,6 +414,10 @@ class Core:
     def leave(self, now: float) -> None:
         """Starts a graceful leave; ``LeaveProgress`` events report each step. A second call has no effect."""
         if self._departure is not None or self.is_finished:
+            return
+        if self.membership.is_displaced:  # the pool would take the other process for left
+            self.is_finished = True
+            self._output.events.append(LeaveProgress(LeaveStep.DONE))
             return
         self.serf.members.is_leaving = True
         own = self.config.name
@@ -437,6 +459,8 @@ class Core:
         """Passes events from memberlist's layer to Serf's layer, and the output of Serf's layer to the driver."""
         for event in self.membership.take_events():
             self.serf.on_node_event(event, now)
+            if isinstance(event, NodeJoined):
+                self.namesakes.on_joined(event.node)
         self._output.events += self.serf.take_events()
         for address, payload in self.serf.take_direct_messages():
             self._output.packets.append(self._dissemination.alone(address, User(payload=payload)))

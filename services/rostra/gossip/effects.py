@@ -10,6 +10,7 @@ from msgspec import Struct, field
 from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.serf import SerfEvent
 from rostra.gossip.swim.dissemination import SendPacket
+from rostra.gossip.swim.namesakes import Namesake
 from rostra.gossip.wire.address import Address
 
 
@@ -40,7 +41,7 @@ class ExchangeDone(Struct, frozen=True):
     error: str
 
 
-CoreEvent: TypeAlias = SerfEvent | LeaveProgress | ExchangeDone
+CoreEvent: TypeAlias = SerfEvent | LeaveProgress | ExchangeDone | Namesake
 
 
 class Output(Struct):

@@ -12,6 +12,7 @@ from rostra.gossip.serf.departure import LeaveProgress
 from rostra.gossip.serf.query_responses import KeysChanged
 from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.swim.membership import NameClaimed, NodeSuspected, Refuted
+from rostra.gossip.swim.namesakes import Namesake
 from rostra.gossip.wire.serf_messages import UserEvent
 
 _log = logging.getLogger("rostra.gossip")
@@ -73,7 +74,10 @@ class PoolLog:
                 _log.info("refuted a message about this member", extra={"pool": pool, "incarnation": incarnation})
             case NameClaimed(node=node, address=address):
                 where = {"address": str(node.address), "other": str(address)}
-                _log.warning("two processes use one name", extra={"pool": pool, "member": node.name, **where})
+                _log.debug("member named with another address", extra={"pool": pool, "member": node.name, **where})
+            case Namesake(holder=holder, rival=rival, lasts=True) if holder.name == rival.name:
+                where = {"address": str(holder.address), "other": str(rival.address)}
+                _log.warning("two processes use one name", extra={"pool": pool, "member": holder.name, **where})
             case ExchangeDone(kind=exchange, address=address, error=error) if error and exchange is not ExchangeKind.PING:
                 level = logging.DEBUG if exchange is ExchangeKind.JOIN else logging.INFO  # the caller of a join gets the error and logs it
                 _log.log(level, "exchange failed", extra={"pool": pool, "kind": exchange.value, "address": str(address), "error": error})

@@ -27,6 +27,7 @@ from rostra.gossip.feed import Feed, FeedSubscription
 from rostra.gossip.joining import JoinResult, RetryJoin, resolve
 from rostra.gossip.log import PoolLog
 from rostra.gossip.metrics import PoolMetrics
+from rostra.gossip.namesake_trouble import report_namesake
 from rostra.gossip.persistence import Persistence
 from rostra.gossip.query_run import KeyringResult, QueryRun, collect_key_responses
 from rostra.gossip.serf.departure import LeaveProgress, LeaveStep
@@ -37,6 +38,7 @@ from rostra.gossip.serf.serf import NameLost
 from rostra.gossip.storage import KnownPeers, PoolStorage
 from rostra.gossip.swim.admission import ANYWHERE, Networks
 from rostra.gossip.swim.membership import Admit, admit_all
+from rostra.gossip.swim.namesakes import Namesake
 from rostra.gossip.swim.timing import LAN, Timing
 from rostra.gossip.wire import limits
 from rostra.gossip.wire.address import Address
@@ -294,6 +296,10 @@ class Pool:
         if _is_member_name(name):
             self._driver.command(lambda _: self._core.search(name, self._last_address(name, host, self.address.port)))
 
+    def prefer(self, name: str, node_id: str) -> None:
+        """Gives the name to the process with this node ID, if it is alive and a second one has the name."""
+        self._driver.command(lambda now: self._core.prefer(name, node_id, now))
+
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
         """Lists an unknown member as failed. It is tried again only if it was a member at ``host`` in the last run: a restored backup can
         have the nodes of another pool, which must not merge with this one."""
@@ -425,6 +431,8 @@ class Pool:
                         waiting.set_result(error)
                 case KeysChanged(keys=keys):
                     self._persistence.save_keys(keys)
+                case Namesake() if self.config.pool == "lan":
+                    report_namesake(event, self.name, self.config.tags)
                 case NameLost():
                     assert self._name_lost is not None
                     if not self._name_lost.done():

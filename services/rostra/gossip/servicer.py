@@ -72,6 +72,8 @@ class GossipPool(Protocol):
 
     def search(self, name: str, host: str) -> None: ...
 
+    def prefer(self, name: str, node_id: str) -> None: ...
+
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
 
     def set_tags(self, tags: Mapping[str, str]) -> None: ...
@@ -200,6 +202,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         _, pool = self._pool(gossip_pb2.POOL_LAN)
         async for member in _in_turns(request.sought):
             pool.search(member.name, member.address)
+            pool.prefer(member.name, member.tags.get("id", ""))
         async for member in _in_turns(request.failed):
             pool.recall(member.name, member.address, dict(member.tags))
         return gossip_pb2.ReportMissingResponse()

@@ -90,6 +90,9 @@ class SerfMembers:
         record = self._records.get(name)
         return record.address if record else None
 
+    def living_servers(self) -> list[Address]:
+        return [each.address for each in self._records.values() if _is_server(each) and each.member.status is MemberStatus.ALIVE]
+
     def is_at(self, place: Address, name: str) -> bool:
         """Whether the member with this name is at this address. With an empty name: whether any member is."""
         records = [self._records.get(name)] if name else self._records.values()

@@ -204,7 +204,8 @@ class SerfLayer:
         """Applies an intent. Returns True if it is new and must be gossiped on."""
         if self.members.must_refute(intent):
             self.members.clock.witness(intent.ltime)
-            self.announce_join(now)
+            if not self._membership.is_displaced:  # otherwise the intent is that of the other process
+                self.announce_join(now)
             return False
         if isinstance(intent, JoinIntent):
             return self.members.on_join_intent(intent, now)

@@ -2,6 +2,7 @@
 
 ``membership``     the state of each member: alive, suspect, dead, left
 ``probe``          failure detector: direct and indirect probes
+``namesakes``      whether a claim to a name comes from a second process
 ``suspicion``      timeout of a suspicion
 ``awareness``      local health
 ``admission``      rules for which members a pool accepts
