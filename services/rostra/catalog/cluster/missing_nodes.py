@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from rostra.catalog.cluster.absences import Absences
 from rostra.catalog.cluster.member_tracker import ANSWER_S, MemberTracker
-from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing
+from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing, may_be_its
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.store.store import fold
@@ -100,15 +100,19 @@ class MissingNodes:
             members.compare_all()
         sought, failed = [], []
         async for key, node in in_slices(self._missing.items()):
-            if members.named(node.name) or node.name in members.reaped:
-                continue
+            listed = members.named(node.name)
             if key in self._overdue:
-                failed.append(node)
-            elif node.id and not is_critical(self._driver.state.store, node):
+                if not listed and node.name not in members.reaped:
+                    failed.append(node)
+            elif node.id and not is_critical(self._driver.state.store, node) and not self._is_listed(node, listed):
                 # A critical node is not sought: it may come from the backup of another cluster, whose pool must not merge with this one.
                 sought.append(node)
         if sought or failed:
             await self._gossip.report_missing(self._some(sought), self._some(failed), ANSWER_S)
+
+    def _is_listed(self, node: Node, listed: Sequence[Member]) -> bool:
+        """Whether gossip knows the node itself. After a restart, a second machine with its name may have reached gossip before it."""
+        return node.name in self._members.reaped or any(may_be_its(node, member) for member in listed)
 
     def _some(self, nodes: Sequence[Node]) -> list[Member]:
         """As many as one report takes. They are chosen at random, so that each has its turn."""

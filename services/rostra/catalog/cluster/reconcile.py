@@ -7,7 +7,7 @@ reason to remove a node, and none to call it healthy (``missing_nodes``). This m
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Final
 
 from msgspec import Struct
@@ -61,11 +61,13 @@ def reconcile(
     datacenter: str,
     own_name: str,
     settled: bool,
+    named: Callable[[str], Iterable[Member]],
 ) -> Iterator[Reconciliation]:
     """The missing changes for ``members``, and for the members in ``reaped``.
 
     ``own_name`` is the leader's node. A leader never removes its own node; the next leader does. A recalled member has been
     sought for long enough, so it need not wait for gossip to settle, which may never happen on a server that stays alone.
+    ``named`` returns all members with a name, in any case: the end of one does not count while another stands for the node.
     """
     for member in members:
         if not is_rostra_agent(member.tags, datacenter):
@@ -73,6 +75,8 @@ def reconcile(
         match member.status:
             case MemberStatus.ALIVE:
                 change = _alive(store, member, datacenter)
+            case _ if _is_succeeded(store, member, named, datacenter):
+                change = None
             case MemberStatus.FAILED if settled:
                 change = _failed(store, member)
             case MemberStatus.LEFT if (settled or member.is_recalled) and member.name != own_name:
@@ -84,16 +88,23 @@ def reconcile(
     for member in reaped.values():
         if (settled or member.is_recalled) and is_rostra_agent(member.tags, datacenter) and member.name != own_name:
             change = _gone(store, member, ReconciliationKind.REAPED)
-            if change is not None:
+            if change is not None and not _is_succeeded(store, member, named, datacenter):
                 yield change
+
+
+def ends_first(changes: Iterable[Reconciliation]) -> list[Reconciliation]:
+    """The changes in the order of proposing. The end of a member that came after its new name would bring the old name back."""
+    return sorted(changes, key=lambda change: change.kind in (ReconciliationKind.ALIVE, ReconciliationKind.UNCHECKED))
 
 
 def is_missing(store: Store, node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
     """Whether the node has ``serfHealth``, and none of the members with its name is alive and stands for it."""
-    for member in namesakes:
-        if member.status in _LIVING and is_rostra_agent(member.tags, datacenter) and _may_be_its(node, member):
-            return False
-    return _health(store, node.name) is not None
+    return not _is_represented(node, namesakes, datacenter) and _health(store, node.name) is not None
+
+
+def may_be_its(node: Node, member: Member) -> bool:
+    """Whether the node has the member's ID, or none."""
+    return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
 
 
 def reconcile_missing(nodes: Iterable[Node]) -> list[Reconciliation]:
@@ -167,18 +178,23 @@ def _gone(store: Store, member: Member, kind: ReconciliationKind) -> Reconciliat
     return None if node is None else Reconciliation(kind, member.name, Deregistration(node.name))
 
 
+def _is_succeeded(store: Store, member: Member, named: Callable[[str], Iterable[Member]], datacenter: str) -> bool:
+    """Whether a living member stands for the node with this member's name. Case counts in gossip, but not in the catalog."""
+    node = store.nodes.get(fold(member.name))
+    return node is not None and _is_represented(node, named(member.name), datacenter)
+
+
+def _is_represented(node: Node, namesakes: Iterable[Member], datacenter: str) -> bool:
+    return any(each.status in _LIVING and is_rostra_agent(each.tags, datacenter) and may_be_its(node, each) for each in namesakes)
+
+
 def _known(store: Store, member: Member) -> Node | None:
     """The member's node. None if there is none, or if another node now has the name. A node without ID and without ``serfHealth`` was
     never a member's, but registered later under its name."""
     node = store.nodes.get(fold(member.name))
-    if node is None or not _may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
+    if node is None or not may_be_its(node, member) or (not node.id and _health(store, node.name) is None):
         return None
     return node
-
-
-def _may_be_its(node: Node, member: Member) -> bool:
-    """Whether the node has the member's ID, or none."""
-    return not node.id or fold(node.id) == fold(member.tags.get("id", ""))
 
 
 def _health(store: Store, name: str) -> HealthStatus | None:

@@ -108,7 +108,7 @@ class CommandWriter:
         *,
         hold_s: float,
         rng: random.Random,
-        admit: Callable[[Command], None],
+        admit: Callable[[Command, Author], None],
         admits_author: Callable[[Author], bool] = lambda author: False,
     ) -> None:
         self._admits_author = admits_author
@@ -268,7 +268,7 @@ class CommandWriter:
         return told[0]
 
     def _encode(self, command: Command, request_id: bytes, author: Author) -> EncodedCommand:
-        self._admit(command)
+        self._admit(command, author)
         encoded = encode_command(command, request_id)
         check_size(encoded)
         return with_author(encoded, author) if author is not UNKNOWN and self._admits_author(author) else encoded

@@ -1,55 +1,134 @@
-"""Refuses a registration with the node ID of another living node. This happens if a machine image was cloned with its data folder.
+"""A node is its ID: refuses a write that would give one machine the entry of another (docs/design/catalog.md#a-node-is-its-id).
 
-For the catalog, a known ID under a new name is a renamed node, and the services of the old name are removed. So two living nodes with the
-same ID would remove each other again and again. Therefore a living node keeps its ID, and the other node is refused.
+Commands name a node by its name. So a second machine with that name would rewrite the services of the first. And a known ID under a new
+name is a renamed node, so two machines with copies of one data folder would remove each other again and again.
 
 The refusal comes before the log, because every version must apply what is in the log in the same way (see ``state``). This module is pure.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import ipaddress
+from collections.abc import Callable, Sequence
+from typing import Final, NamedTuple
 
 from rostra.catalog.store.store import Store, fold
-from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Node, Registration
+from rostra.common.model.catalog import SERF_HEALTH, Deregistration, HealthStatus, Node, Registration
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Conflict
 
+UNDECIDED_S: Final = 1.0
+"""The ``retry_after_s`` of a refusal that ends by itself: gossip does not show the other machine alive."""
 
-def refuse_duplicate_id(command: Command, store: Store, members: Mapping[str, Member]) -> None:
-    """Raises ``Conflict`` if the command registers a node with the ID of another living node. ``members``: the known LAN members by
-    name."""
+_LIVING: Final = (MemberStatus.ALIVE, MemberStatus.LEAVING)
+
+Named = Callable[[str], Sequence[Member]]
+"""Returns the LAN members with this name, in any case."""
+
+
+class Sender(NamedTuple):
+    """The agent from which a write comes. ``is_sync``: the write is known to state what an agent is, or its member. Agents before 0.3 do
+    not mark such writes, so only the ID is compared for the others, which may be those of a user."""
+
+    name: str = ""
+    id: str = ""
+    is_sync: bool = False
+
+
+def refuse_duplicate_id(command: Command, sender: Sender, store: Store, named: Named | None) -> None:
+    """Raises ``Conflict`` if the command takes the name or the ID of another machine. ``named`` is None if gossip cannot be asked."""
     match command:
         case CommandGroup():
             for part in command.commands:
-                refuse_duplicate_id(part, store, members)
-        case Registration(node=node) if node.id and not (command.skip_node_update and fold(node.name) in store.nodes):
-            holder = store.node_with_id(node.id)
-            if (
-                holder is not None
-                and fold(holder.name) != fold(node.name)
-                and _is_alive(store, holder)
-                and not _moved(holder, node, members)
-            ):
-                raise Conflict(
-                    f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), which is alive: one of the two runs on a copy '
-                    "of the other's data folder"
-                )
+                refuse_duplicate_id(part, sender, store, named)
+        case Registration(node=node) if node.id:
+            holder = store.nodes.get(fold(node.name))
+            if holder is not None and (holder.name, holder.id, holder.address) == (node.name, node.id, node.address):
+                return  # nearly always
+            is_own = sender.is_sync or (node.name, node.id) == (sender.name, sender.id)
+            if is_own or not (command.skip_node_update and holder is not None):
+                _require_id(node, store, named, is_sync=sender.is_sync)
+            if is_own:
+                _require_name(node.name, node.id, store, named)
+        case Deregistration(node=name) if sender.id and name == sender.name and (command.service_id or command.check_id):
+            _require_name(name, sender.id, store, named)
         case _:
-            pass  # no other command gives a node an ID
+            pass  # no other command speaks for a node
 
 
-def _is_alive(store: Store, node: Node) -> bool:
+def _require_name(name: str, node_id: str, store: Store, named: Named | None) -> None:
+    """The catalog decides while its node is passing or alive. Otherwise gossip does, which keeps the name of a failed member for a
+    while."""
+    holder, node_id = store.nodes.get(fold(name)), fold(node_id)
+    if holder is not None and fold(holder.id) == node_id:
+        return
+    members = [each for each in (named(name) if named is not None else ()) if _id(each)]
+    living = {_id(each) for each in members if each.status in _LIVING}
+    if holder is not None and holder.id and (fold(holder.id) in living or _is_passing(store, holder)):
+        raise _reserved(name, holder, is_alive=fold(holder.id) in living)
+    if node_id in living:
+        return
+    for other in members:
+        if _id(other) != node_id and other.status is not MemberStatus.LEFT and not other.is_recalled:
+            raise _reserved(name, Node(other.name, other.address, _id(other)), is_alive=other.status in _LIVING)
+
+
+def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool) -> None:
+    """A node keeps its ID while gossip shows it alive. Users may give a node another address, and its name another case."""
+    holder = store.node_with_id(node.id)
+    if holder is None or (not is_sync and fold(holder.name) == fold(node.name)):
+        return
+    if named is None:
+        if _is_passing(store, holder) and not _same_host(holder.address, node.address):
+            raise Conflict(
+                f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), and gossip cannot be asked whether that is alive',
+                retry_after_s=UNDECIDED_S,
+            )
+        return
+    former = next((each for each in named(holder.name) if each.name == holder.name and _id(each) == fold(node.id)), None)
+    if former is None or former.status not in _LIVING or _stands_for(former, node):
+        return
+    if not _is_renamed(former, node, named):
+        raise Conflict(f'node ID "{node.id}" is that of node {former.name} ({former.address}), which gossip shows alive')
+
+
+def _is_renamed(former: Member, node: Node, named: Named) -> bool:
+    """Whether the same agent was restarted under a new name, before gossip noticed that the old member is gone. It then has the same
+    address, and a second agent at this address would have another port. The later run has the higher incarnation."""
+    if not _same_host(former.address, node.address):
+        return False
+    now = next((each for each in named(node.name) if _stands_for(each, node) and each.status in _LIVING), None)
+    return now is None or (former.port == now.port and former.incarnation <= now.incarnation)
+
+
+def _reserved(name: str, holder: Node, *, is_alive: bool) -> Conflict:
+    text = f"Node name {name} is reserved by node {holder.id} with name {holder.name} ({holder.address})"
+    return Conflict(text) if is_alive else Conflict(f"{text}, which may return", retry_after_s=UNDECIDED_S)
+
+
+def _stands_for(member: Member, node: Node) -> bool:
+    return member.name == node.name and _id(member) == fold(node.id) and _same_host(member.address, node.address)
+
+
+def _id(member: Member) -> str:
+    return fold(member.tags.get("id", ""))
+
+
+def _is_passing(store: Store, node: Node) -> bool:
     """Whether gossip last reported the node as alive. False for a node that is not a member."""
     check = store.checks.get((fold(node.name), fold(SERF_HEALTH)))
     return check is not None and check.status is not HealthStatus.CRITICAL
 
 
-def _moved(holder: Node, node: Node, members: Mapping[str, Member]) -> bool:
-    """Whether the same agent was restarted under a new name, before gossip noticed that the old member is gone. It then has the same
-    address, and a second agent at this address would have another port."""
-    if holder.address != node.address:
-        return False
-    former, now = members.get(holder.name), members.get(node.name)
-    return former is None or now is None or former.status is not MemberStatus.ALIVE or former.port == now.port
+def _same_host(one: str, other: str) -> bool:
+    """Gossip writes an IPv6 address in its shortest form and without a zone. An agent writes it as it was configured."""
+    return one == other or _plain(one) == _plain(other)
+
+
+def _plain(host: str) -> str:
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return host
+    return str(getattr(address, "ipv4_mapped", None) or address)

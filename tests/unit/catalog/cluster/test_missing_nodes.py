@@ -211,3 +211,13 @@ async def test_a_leader_without_gossip_hands_over_only_to_a_server_that_has_it(n
     peer.has_gossip = True
     await near.until(lambda: transfers != [])
     assert transfers[0] == "id-b", "it has the most entries"
+
+
+async def test_a_node_is_sought_also_if_gossip_has_another_under_its_name(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(absences, "REJOIN_S", 600.0)
+    await dead(near)
+    near.gossip.change(member("c", id=ID_2))
+    near.consensus.lead(2, here=True)
+    await near.until(lambda: "c" in near.role.leader_loop.refused)
+    near.gossip.sought.clear()
+    await near.until(lambda: near.gossip.sought == {"c"})

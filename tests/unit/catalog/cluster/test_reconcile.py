@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, reconcile, too_many_removals
+from rostra.catalog.cluster.reconcile import Reconciliation, ReconciliationKind, ends_first, reconcile, too_many_removals
 from rostra.common.model.catalog import Deregistration, HealthStatus, Registration
 from rostra.common.model.members import Member, MemberStatus
 
@@ -15,7 +15,10 @@ from ..helpers import ID_1, ID_2, Book, alive, check, member, registration, serv
 
 
 def decide(book: Book, *members: Member, reaped: Mapping[str, Member] | None = None, settled: bool = True) -> list[Reconciliation]:
-    return list(reconcile(book.state.store, members, reaped or {}, datacenter="dc1", own_name="me", settled=settled))
+    def named(name: str) -> list[Member]:
+        return [each for each in members if each.name.lower() == name.lower()]
+
+    return list(reconcile(book.state.store, members, reaped or {}, datacenter="dc1", own_name="me", settled=settled, named=named))
 
 
 def settled_book(*members: Member) -> Book:
@@ -148,3 +151,21 @@ def test_a_living_node_is_critical_while_it_lacks_its_local_role() -> None:
         assert isinstance(change.command, Registration)
         assert [each.status for each in change.command.checks] == [status]
         assert not decide(book, now)
+
+
+def test_the_end_of_a_member_does_not_count_against_a_node_that_one_in_another_case_stands_for() -> None:
+    living = member("web-1")
+    book = settled_book(living)
+    for status in (MemberStatus.FAILED, MemberStatus.LEFT):
+        assert decide(book, member("Web-1", status), living) == []
+    assert decide(book, living, reaped={"Web-1": member("Web-1", MemberStatus.FAILED)}) == []
+    changes = decide(book, member("Web-1", id=ID_2), member("web-1", MemberStatus.FAILED))
+    assert ReconciliationKind.FAILED in [change.kind for change in changes], "another node does not stand for it"
+
+
+def test_the_failure_of_the_old_name_does_not_bring_it_back() -> None:
+    book = settled_book(member("old"))
+    for change in ends_first(decide(book, member("new"), member("old", MemberStatus.FAILED))):
+        book.ok(change.command)
+    assert book.node("old") is None
+    assert book.check("new", "serfHealth").status is HealthStatus.PASSING

@@ -1,24 +1,31 @@
-"""Two that live under one node ID: the first keeps it, and neither flaps."""
+"""Two machines with one name or one node ID: the first keeps the entry while it lives, and neither flaps."""
 
 from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
 
-from rostra.catalog.driver.duplicate_ids import refuse_duplicate_id
-from rostra.common.model.catalog import HealthStatus, Registration
-from rostra.common.model.changes import CommandGroup
+from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
+from rostra.common.model.authors import AGENT
+from rostra.common.model.catalog import Deregistration, HealthStatus
+from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import Conflict
 
 from ..conftest import World
-from ..helpers import ID_1, Book, check, member, registration, service
+from ..helpers import ID_1, ID_2, Book, alive, check, member, registration, service
 
 HERE, ELSEWHERE = "10.0.0.1", "10.0.0.2"
+PASSING, CRITICAL = HealthStatus.PASSING, HealthStatus.CRITICAL
+FAILED, LEFT = MemberStatus.FAILED, MemberStatus.LEFT
+TAKEN, REFUSED, FOR_NOW = "taken", "refused", "refused for now"
+USER = Sender()
 
 
-def at(name: str, address: str, *, port: int = 8301, status: MemberStatus = MemberStatus.ALIVE) -> Member:
-    return replace(member(name, status), address=address, port=port)
+def at(
+    name: str, address: str, *, port: int = 8301, status: MemberStatus = MemberStatus.ALIVE, node_id: str = ID_1, run: int = 1
+) -> Member:
+    return replace(member(name, status, id=node_id), address=address, port=port, incarnation=run)
 
 
 def holding(status: HealthStatus | None) -> Book:
@@ -30,42 +37,115 @@ def holding(status: HealthStatus | None) -> Book:
     return book
 
 
+def verdict(book: Book, members: list[Member] | None, command: Command, sender: Sender = USER) -> str:
+    """``members`` is None if gossip cannot be asked."""
+
+    def named(name: str) -> list[Member]:
+        return [each for each in members or () if each.name.lower() == name.lower()]
+
+    try:
+        refuse_duplicate_id(command, sender, book.state.store, None if members is None else named)
+    except Conflict as conflict:
+        return FOR_NOW if conflict.retry_after_s else REFUSED
+    return TAKEN
+
+
 @pytest.mark.parametrize(
-    ("status", "address", "members", "refused"),
+    ("status", "address", "members", "expected"),
     [
-        (HealthStatus.PASSING, ELSEWHERE, [], True),
-        (HealthStatus.PASSING, ELSEWHERE, [at("first", HERE), at("second", ELSEWHERE)], True),
-        (HealthStatus.CRITICAL, ELSEWHERE, [], False),
-        (None, ELSEWHERE, [], False),
-        (HealthStatus.PASSING, HERE, [], False),
-        (HealthStatus.PASSING, HERE, [at("first", HERE), at("second", HERE)], False),
-        (HealthStatus.PASSING, HERE, [at("first", HERE), at("second", HERE, port=9)], True),
-        (HealthStatus.PASSING, HERE, [at("first", HERE, status=MemberStatus.FAILED), at("second", HERE, port=9)], False),
+        (PASSING, ELSEWHERE, [at("first", HERE), at("second", ELSEWHERE)], REFUSED),
+        (CRITICAL, ELSEWHERE, [at("first", HERE), at("second", ELSEWHERE)], REFUSED),
+        (PASSING, ELSEWHERE, [], TAKEN),
+        (PASSING, ELSEWHERE, [at("first", HERE, node_id=ID_2)], TAKEN),
+        (PASSING, ELSEWHERE, None, FOR_NOW),
+        (CRITICAL, ELSEWHERE, None, TAKEN),
+        (None, ELSEWHERE, [], TAKEN),
+        (PASSING, HERE, [], TAKEN),
+        (PASSING, HERE, [at("first", HERE), at("second", HERE, run=2)], TAKEN),
+        (PASSING, HERE, [at("first", HERE, run=2), at("second", HERE)], REFUSED),
+        (PASSING, HERE, [at("first", HERE), at("second", HERE, port=9)], REFUSED),
+        (PASSING, HERE, [at("first", HERE, status=FAILED), at("second", HERE, port=9)], TAKEN),
     ],
 )
-def test_an_id_stays_with_the_living_node_that_has_it_unless_it_is_the_same_agent_renamed(
-    status: HealthStatus | None, address: str, members: list[Member], *, refused: bool
+def test_an_id_stays_with_the_node_that_gossip_shows_alive_unless_it_is_the_same_agent_renamed(
+    status: HealthStatus | None, address: str, members: list[Member] | None, expected: str
 ) -> None:
-    store = holding(status).state.store
-    known = {each.name: each for each in members}
     second = registration("second", address, node_id=ID_1.upper())
-    for command in (second, CommandGroup((registration("x"), second)), replace_skip(second)):
-        if refused:
-            with pytest.raises(Conflict, match=f"that of node first .{HERE}., which is alive"):
-                refuse_duplicate_id(command, store, known)
-        else:
-            refuse_duplicate_id(command, store, known)
+    skipping = replace(second, skip_node_update=True, service=service())  # it makes the node all the same where there is none
+    for command in (second, CommandGroup((registration("x"), second)), skipping):
+        for sender in (USER, Sender("second", ID_1, is_sync=True)):
+            assert verdict(holding(status), members, command, sender) == expected
 
 
-def replace_skip(command: Registration) -> Registration:
-    """It makes the node all the same where there is none."""
-    return Registration(command.node, skip_node_update=True, service=service())
+@pytest.mark.parametrize("name", ["first", "FIRST"])
+@pytest.mark.parametrize("is_sync", [True, False])
+@pytest.mark.parametrize(
+    ("status", "members", "expected"),
+    [
+        (PASSING, [at("first", HERE)], REFUSED),
+        (CRITICAL, [at("first", HERE)], REFUSED),
+        (None, [at("first", HERE)], REFUSED),
+        (PASSING, [], FOR_NOW),
+        (PASSING, None, FOR_NOW),
+        (PASSING, [at("first", ELSEWHERE, node_id=ID_2)], FOR_NOW),
+        (CRITICAL, [at("first", HERE, status=FAILED)], FOR_NOW),
+        (CRITICAL, [at("first", HERE, status=FAILED, run=0)], TAKEN),
+        (CRITICAL, [at("first", HERE, status=LEFT)], TAKEN),
+        (CRITICAL, [at("first", ELSEWHERE, node_id=ID_2)], TAKEN),
+        (None, [], TAKEN),
+    ],
+)
+def test_every_write_of_a_namesake_has_the_same_verdict(
+    name: str, status: HealthStatus | None, members: list[Member] | None, expected: str, *, is_sync: bool
+) -> None:
+    node = registration(name, ELSEWHERE, node_id=ID_2)
+    writes = (
+        node,
+        replace(node, skip_node_update=True, service=service("cache")),
+        replace(node, skip_node_update=True, checks=(check("_node_maintenance"),)),
+        Deregistration(name, service_id="web"),
+        Deregistration(name, check_id="any"),
+    )
+    for command in (*writes, *(CommandGroup((each,)) for each in writes)):
+        assert verdict(holding(status), members, command, Sender(name, ID_2, is_sync)) == expected
 
 
-def test_what_takes_no_id_is_none_of_its_business() -> None:
-    store = holding(HealthStatus.PASSING).state.store
-    for command in (registration("first", ELSEWHERE, node_id=ID_1), registration("second", ELSEWHERE), registration("FIRST", node_id=ID_1)):
-        refuse_duplicate_id(command, store, {})
+@pytest.mark.parametrize("name", ["first", "FIRST"])
+@pytest.mark.parametrize(
+    ("members", "expected"), [([at("first", HERE)], REFUSED), ([at("first", HERE, status=FAILED)], TAKEN), ([], TAKEN), (None, FOR_NOW)]
+)
+def test_a_copy_at_another_address_gets_the_entry_only_when_the_first_is_not_alive(name: str, members: list[Member], expected: str) -> None:
+    for skip in (True, False):
+        command = registration(name, ELSEWHERE, node_id=ID_1, skip=skip, service=service())
+        assert verdict(holding(PASSING), members, command, Sender(name, ID_1, is_sync=True)) == expected
+
+
+def test_the_node_itself_may_write_whatever_else_gossip_shows_and_however_its_address_is_spelled() -> None:
+    sender = Sender("first", ID_1, is_sync=True)
+    for address, members in ((ELSEWHERE, [at("first", HERE, node_id=ID_2)]), ("FD00:0::1", [at("first", "fd00::1")])):
+        for command in (registration("first", address, node_id=ID_1), Deregistration("first", service_id="web")):
+            assert verdict(holding(PASSING), members, command, sender) == TAKEN
+
+
+def test_users_may_write_any_node_also_through_a_namesake() -> None:
+    for command in (
+        registration("first", ELSEWHERE, node_id=ID_1),
+        registration("second", ELSEWHERE),
+        registration("FIRST", node_id=ID_1),
+        registration("first", skip=True, service=service("cache")),
+        Deregistration("first"),
+    ):
+        for sender in (USER, Sender("first", ID_2)):
+            assert verdict(holding(PASSING), [at("first", HERE)], command, sender) == TAKEN
+    assert verdict(holding(PASSING), [at("first", HERE)], Deregistration("first", service_id="web"), Sender("other", ID_2)) == TAKEN
+
+
+async def test_the_agent_of_a_server_is_bound_to_its_id_too(near: World) -> None:
+    name = near.role._identity.name
+    await near.client.register(registration(name, node_id=ID_1, service=service(), checks=alive()))
+    with pytest.raises(Conflict, match="is reserved by node"):
+        await near.role.writes.write(Deregistration(name, service_id="web"), author=AGENT)
+    await near.role.writes.write(Deregistration(name, service_id="web"))
 
 
 async def test_a_clone_is_not_taken_in_until_the_first_is_gone(near: World) -> None:
@@ -75,7 +155,7 @@ async def test_a_clone_is_not_taken_in_until_the_first_is_gone(near: World) -> N
     await near.client.register(registration("first", HERE, node_id=ID_1, skip=True, service=service()))
     node = Book(near.role.driver.state).node("first")
     near.gossip.change(at("second", ELSEWHERE))
-    with pytest.raises(Conflict, match="runs on a copy of the other's data folder"):
+    with pytest.raises(Conflict, match="which gossip shows alive"):
         await near.client.register(registration("second", ELSEWHERE, node_id=ID_1, service=service("api")))
     near.consensus.lead(2, here=True)  # taking office, everything is compared
     near.gossip.change(at("third", "10.0.0.3"))  # of the same ID too
