@@ -30,7 +30,7 @@ from rostra.catalog.discovery.servicer import CatalogServicer
 from rostra.catalog.driver.author_gate import AuthorGate
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
-from rostra.catalog.driver.duplicate_ids import refuse_duplicate_id
+from rostra.catalog.driver.duplicate_ids import Sender, refuse_duplicate_id
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.kv.servicer import KeyValueServicer
@@ -52,6 +52,7 @@ from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
 from rostra.common.model.access import MANAGEMENT_POLICY
+from rostra.common.model.authors import Author, AuthorKind
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
@@ -61,6 +62,7 @@ from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.caller import SENDER
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.views.reader import CatalogWriter
@@ -399,9 +401,11 @@ class CatalogRole:
     async def _catch_up(self) -> None:
         await self.reads.wait_until_fresh(Consistency.DEFAULT)
 
-    def _admit(self, command: Command) -> None:
+    def _admit(self, command: Command, author: Author) -> None:
         check_value_sizes(command, self._settings.value_bytes(), self._identity.name)
-        refuse_duplicate_id(command, self.driver.state.store, self.members.members)
+        name, node_id = SENDER.get() or ((self._identity.name, self._identity.id) if author.kind is AuthorKind.AGENT else ("", ""))
+        sender = Sender(name, node_id, is_sync=author.kind in (AuthorKind.AGENT, AuthorKind.LEADER))
+        refuse_duplicate_id(command, sender, self.driver.state.store, self.members.named if self.members.is_current else None)
 
     def _replaced(self, another: bool) -> None:
         self.writes.state_replaced()

@@ -15,7 +15,7 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.reconcile import Reconciliation, reconcile, reconcile_missing, too_many_removals
+from rostra.catalog.cluster.reconcile import Reconciliation, ends_first, reconcile, reconcile_missing, too_many_removals
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
@@ -141,7 +141,7 @@ class LeaderLoop:
             members, reaped = self._members.members, self._members.reaped
             changed = [members[name] for name in names if name in members]
             changes = await self._compare(changed, {name: reaped[name] for name in names if name in reaped})
-        await self._do(term, changes)
+        await self._do(term, ends_first(changes))
 
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
@@ -153,6 +153,7 @@ class LeaderLoop:
                 datacenter=self._identity.datacenter,
                 own_name=self._identity.name,
                 settled=self._members.settled,
+                named=self._members.named,
             )
             await asyncio.sleep(0)
         return changes

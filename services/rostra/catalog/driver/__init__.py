@@ -1,6 +1,6 @@
 """The asyncio shell of the state machine: the way of a command to the log and back.
 
-``duplicate_ids``   refuses a registration that takes the node ID of a living node, before it is in the log
+``duplicate_ids``   refuses a write that takes the name or the ID of another machine, before it is in the log
 ``command_writer``  proposes commands to consensus, and answers them when this catalog has applied them
 ``author_gate``     whether commands get their author
 ``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys

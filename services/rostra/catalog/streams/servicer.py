@@ -40,7 +40,7 @@ from rostra.common.model.keys import key_bytes, rule_name
 from rostra.common.model.proto import topic_from_proto
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.role_clients.streams import in_groups
-from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.caller import SENDER, TOKEN
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.rated_methods import admit_write
 from rostra.common.rpc.request_lists import count_lists, is_long_write
@@ -127,6 +127,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return
         check_hello(opening.hello, self._driver.cluster_id)
         yield catalog_stream_pb2.WriteResponse(hello=self._hello())
+        SENDER.set((opening.hello.node.name, opening.hello.node.id))
         results = StreamResults(self._leave, lambda index: self._tell_progress(opening.watch_id, index))
         try:
             async with StreamTasks() as stream_tasks:

@@ -23,6 +23,8 @@ CLIENT: Final[ContextVar[str]] = ContextVar("client", default="")
 CLIENT_KEY: Final = "x-rostra-client"
 IS_SYNC: Final[ContextVar[bool]] = ContextVar("is sync", default=False)
 """Whether the present task syncs its own node to the catalog. The list of changes then names the agent as the author."""
+SENDER: Final[ContextVar[tuple[str, str] | None]] = ContextVar("sender", default=None)
+"""Name and ID of the node whose stream of writes the present task serves."""
 _CALL: Final[ContextVar[Any]] = ContextVar("call", default=None)
 """The context of the call from another process that the present task answers."""
 
