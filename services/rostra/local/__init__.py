@@ -18,6 +18,7 @@
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
 ``credentials``    the tokens that an entry is written with; with ``refusals``, when a refused entry is sent again
+``node_refusal``   what the agent says while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now
 ``callers``        callers that wait until the catalog has their change
 ``watches``        runs the handlers of the configuration's watches

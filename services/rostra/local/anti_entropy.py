@@ -111,7 +111,7 @@ class AntiEntropy:
         self._there |= unknown
         keys = [NODE_ENTRY_KEY, *map(node_service_key, (*self._state.own_services(), *self._state.services()))]
         keys += map(node_check_key, self._state.checks())
-        for key in dict.fromkeys((*map(catalog_key, keys), *self._there)):
+        for key in dict.fromkeys((*map(catalog_key, keys), *self._there, *self._differing)):
             self._judge(key, now)
 
     def due(self, now: float) -> list[str]:

@@ -85,6 +85,11 @@ class LocalDriver:
         return self._push.synced
 
     @property
+    def is_refused(self) -> bool:
+        """Whether the catalog keeps the name or the ID of this node for another machine."""
+        return self._push.is_refused
+
+    @property
     def running_checks(self) -> int:
         return self._runs.running
 

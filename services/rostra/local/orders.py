@@ -43,6 +43,8 @@ class Orders:
         while True:
             await self._noticed.wait()
             self._noticed.clear()
+            if self._driver.is_refused:  # the order is for the machine that has the name
+                continue
             with acting_for(self._credentials.for_node().secrets[0]):
                 try:
                     orders = await self._servers.fetch(self._driver.state.node.name)

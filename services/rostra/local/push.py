@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 import random
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
 from itertools import chain, islice
-from typing import Final
+from typing import Final, NamedTuple
 
 from prometheus_client import Counter, Gauge
 
-from rostra.common.model.catalog import Registration
+from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NO_NAME, NODE_ENTRY_KEY, Topic, TopicKind
@@ -21,11 +22,13 @@ from rostra.common.rpc.caller import IS_SYNC, acting_for
 from rostra.common.tracing.steps import STEP
 from rostra.common.views.attention import IS_BACKGROUND
 from rostra.common.views.reader import Reader, Reading, Writer
-from rostra.errors import BadRequest, Busy, PermissionDenied, RostraError, Timeout, Unavailable
+from rostra.common.views.view import View
+from rostra.errors import BadRequest, Busy, Conflict, PermissionDenied, RostraError, Timeout, Unavailable
 from rostra.local.anti_entropy import AntiEntropy, Step
 from rostra.local.callers import Callers
 from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
+from rostra.local.node_refusal import NodeRefusal
 from rostra.local.spellings import catalog_key
 
 log = logging.getLogger("rostra.local")
@@ -53,6 +56,22 @@ LASTING: Final = (BadRequest, PermissionDenied)
 
 _PUSHES = Counter("rostra_local_pushes_total", "Commands sent to the catalog", ["outcome"])
 _REFUSED = Gauge("rostra_local_refused_entries", "Entries of this node that the catalog refuses, for example because of their token")
+
+
+class _NodeRefused(Exception):
+    """The catalog keeps the name or the ID of this node for another machine, so no other command must follow."""
+
+    def __init__(self, conflict: Conflict) -> None:
+        self.conflict = conflict
+
+
+class _Holder(NamedTuple):
+    """The machine that has the entry of a node, and since when."""
+
+    name: str
+    id: str
+    address: str
+    create_index: int
 
 
 class Push:
@@ -88,6 +107,10 @@ class Push:
         self._is_blind = False
         self._has_new_history = False
         self._pushed: set[str] = set()
+        self._refusal = NodeRefusal(population)
+        self._holder: _Holder | None = None
+        """Who had the entry of this node at the last comparison; None: nobody."""
+        self._holder_changed = asyncio.Event()
 
     def note(self, keys: Collection[str]) -> None:
         """Queues the changed ``keys`` for the catalog."""
@@ -100,6 +123,11 @@ class Push:
     def refused_entries(self) -> int:
         return self._difference.refused_entries
 
+    @property
+    def is_refused(self) -> bool:
+        """Whether the catalog keeps the name or the ID of this node for another machine."""
+        return self._refusal.lasts
+
     def rights_changed(self) -> None:
         """Sends all refused entries again, because another token, or other rights, may permit them."""
         self._difference.rights_changed(asyncio.get_running_loop().time())
@@ -111,7 +139,7 @@ class Push:
         """Returns when the catalog and this process's views of it have the current state of ``keys``, or when the catalog has refused
         them; after ``SYNC_WAIT_MAX_S`` at the latest. If the catalog did not answer at all in that time, later calls return at once until
         a leader is known again."""
-        if self._is_silent and not self._reader.contact.known_leader:
+        if self._refusal.lasts or (self._is_silent and not self._reader.contact.known_leader):
             return
         loop = asyncio.get_running_loop()
         started = loop.time()
@@ -131,7 +159,7 @@ class Push:
         IS_SYNC.set(True)
         async with asyncio.TaskGroup() as group:
             group.create_task(self._keep_in_line(), name="local: anti-entropy")
-            group.create_task(self._watch_loads(), name="local: loads")
+            group.create_task(self._watch_node(), name="local: node")
             group.create_task(self._watch_history(), name="local: history")
 
     async def _watch_history(self) -> None:
@@ -156,22 +184,30 @@ class Push:
         self._compare_at = min(self._compare_at, asyncio.get_running_loop().time() + delay_s)
         self._news.set()
 
-    async def _watch_loads(self) -> None:
+    async def _watch_node(self) -> None:
         """Schedules a full comparison when the view of this node was loaded again: a backup was restored, or the view comes from another
-        server now."""
+        server now. Also when the entry has passed to another machine or back, or was made anew: then the services may be wrong."""
         topic = Topic(TopicKind.NODE, self._state.node.name)
-        seen: int | None = None
+        seen: tuple[int, _Holder] | None = None
         while True:
             try:
                 with acting_for(self._credentials.for_node().secrets[0]):
-                    reading = await self._reader.wait((topic,), lambda reading: _loads(reading) not in (0, seen), timeout_s=WATCH_S)  # noqa: B023
+                    reading = await self._reader.wait((topic,), lambda reading: _marks(reading) not in (None, seen), timeout_s=WATCH_S)  # noqa: B023
             except RostraError:
                 await asyncio.sleep(RETRY_S)
                 continue
-            loads = _loads(reading)
-            if seen is not None and loads not in (0, seen):
+            before, seen = seen, _marks(reading) or seen
+            if seen is None or seen == before:
+                continue
+            loads, holder = seen
+            if self._holder is None and not self._refusal.lasts and holder.id == self._state.node.id:
+                self._holder = holder  # the first registration
+            if holder != self._holder:
+                self._holder_changed.set()
                 self._compare_soon()
-            seen = loads or seen
+                await asyncio.sleep(UNDISTURBED_S)  # older servers let two machines take the entry from each other
+            elif before is not None and loads != before[0]:
+                self._compare_soon()
 
     async def _keep_in_line(self) -> None:
         loop = asyncio.get_running_loop()
@@ -182,6 +218,9 @@ class Push:
                 if compares:
                     await self._compare(loop)
                 refusals = await self._push_all(loop)
+            except _NodeRefused as refused:
+                await self._wait_for_node(refused.conflict, loop)
+                continue
             except RostraError as error:
                 self._failures += 1
                 self._compare_at = 0.0
@@ -189,6 +228,7 @@ class Push:
                 log.log(logging.DEBUG if may_pass else logging.WARNING, "catalog not in line yet", extra={"reason": error})
                 await self._pause(loop, self._retry_s())
                 continue
+            self._refusal.end()
             if all(isinstance(refusal, LASTING) for refusal in refusals):
                 self._report_own()
                 self.synced = True
@@ -199,6 +239,16 @@ class Push:
                     await self._news.wait()
             except TimeoutError:
                 continue
+
+    async def _wait_for_node(self, conflict: Conflict, loop: asyncio.AbstractEventLoop) -> None:
+        """Pauses all writes, until the next try or until the entry changes. Then everything is compared, and sent at once."""
+        pause_s = self._refusal.note(conflict, loop.time())
+        self.synced |= self._refusal.is_trouble  # only a person can end it
+        self._callers.settle(self._callers.keys())
+        self._compare_at = 0.0
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(pause_s * self._rng.uniform(1.0, 1.5)):
+                await self._holder_changed.wait()
 
     def _retry_s(self) -> float:
         return (FIRST_RETRIES_S[self._failures - 1] if self._failures <= len(FIRST_RETRIES_S) else RETRY_S) * self._rng.uniform(1.0, 1.5)
@@ -217,6 +267,7 @@ class Push:
 
     async def _compare(self, loop: asyncio.AbstractEventLoop) -> None:
         topic = Topic(TopicKind.NODE, self._state.node.name)
+        self._holder_changed.clear()
         try:
             with acting_for(self._credentials.for_node().secrets[0]):
                 (node,) = (await self._reader.read((topic,), Consistency.DEFAULT)).views
@@ -224,6 +275,7 @@ class Push:
             self._go_on_blind(error, loop)
             return
         self._is_blind = self._has_new_history = False
+        self._holder = _holder(node)
         self._difference.compare(node.values(), loop.time())
         self._settle(self._callers.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
@@ -310,7 +362,7 @@ class Push:
         return refusals[0]
 
     async def _write(self, steps: Sequence[Step], token: str) -> RostraError | None:
-        """Sends ``steps`` as one atomic write. Returns the error if the catalog refused it."""
+        """Sends ``steps`` as one atomic write. Returns the error if the catalog refused it, unless it refused the node itself."""
         loop = asyncio.get_running_loop()
         commands = [step.command for step in steps]
         STEP.set(self._callers.step_of(catalog_key(key) for step in steps for key in step.leaves))
@@ -322,6 +374,8 @@ class Push:
             if isinstance(error, UNREACHABLE):
                 raise
             self._heard_at = loop.time()
+            if isinstance(error, Conflict):
+                raise _NodeRefused(error) from None
             return error
         self._heard_at = loop.time()
         _PUSHES.labels("done").inc(len(steps))
@@ -346,10 +400,16 @@ def _taken_from(keys: deque[str]) -> Iterator[str]:
         yield keys.popleft()
 
 
-def _loads(reading: Reading) -> int:
-    """Returns how often the view of this node was loaded; 0 if the catalog has no entry of this node."""
-    view = reading.views[0]
-    return view.loads if len(view) else 0
+def _marks(reading: Reading) -> tuple[int, _Holder] | None:
+    """Returns how often the view of this node was loaded, and who has its entry; None if the catalog has none."""
+    holder = _holder(reading.views[0])
+    return None if holder is None else (reading.views[0].loads, holder)
+
+
+def _holder(view: View) -> _Holder | None:
+    entry = view.get(NODE_ENTRY_KEY)
+    node = None if entry is None else entry.value
+    return _Holder(node.name, node.id, node.address, node.create_index) if isinstance(node, Node) else None
 
 
 def full_sync_interval_s(nodes: int) -> float:

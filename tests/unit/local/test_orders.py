@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -52,3 +53,15 @@ async def test_only_a_notice_for_this_node_counts_and_it_is_no_user_event(tmp_pa
             await log.receive(NOTICE, notice_for(name), ltime)
         assert noticed == [True]
         assert not (await anext(log.follow())).events
+
+
+async def test_a_refused_node_fetches_no_order_because_it_is_for_the_other_machine() -> None:
+    leader: Any = Leader(MaintenanceOrder(b"1", "", "", True, "why"))
+    driver: Any = SimpleNamespace(is_refused=True)
+    orders = Orders(driver, leader, None)
+    task = asyncio.create_task(orders.run())
+    orders.notice()
+    await until(lambda: not orders._noticed.is_set())
+    assert not task.done()
+    task.cancel()
+    assert leader.reports == {}

@@ -14,7 +14,7 @@ import pytest
 from rostra.common.model.catalog import Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.consistency import Consistency, Contact
-from rostra.common.model.topics import Topic, Value
+from rostra.common.model.topics import NODE_ENTRY_KEY, Entry, Topic, Value
 from rostra.common.views.reader import Reader, Writer
 from rostra.errors import BadRequest, NoLeader, RostraError, UnknownOutcome
 from rostra.local import push
@@ -38,6 +38,10 @@ class View:
 
     def values(self) -> Sequence[Value]:
         return self._values
+
+    def get(self, key: str) -> Entry | None:
+        assert key == NODE_ENTRY_KEY
+        return next((Entry(key, 1, value) for value in self._values if isinstance(value, Node)), None)
 
 
 class Cluster:

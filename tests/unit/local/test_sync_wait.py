@@ -10,9 +10,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import Command
-from rostra.errors import Conflict, NoLeader
+from rostra.errors import NoLeader
 from rostra.local import push
 from rostra.local.push import SYNC_WAIT_MAX_S
 from tests.support.virtual_time import run
@@ -25,12 +24,8 @@ WRITE_S = 0.005
 class SlowCluster(Cluster):
     """Takes a moment for each write."""
 
-    refuses_node = False
-
     async def write(self, command: Command, **more: object) -> int:
         await asyncio.sleep(WRITE_S)
-        if self.refuses_node and isinstance(command, Registration) and not command.skip_node_update:
-            raise Conflict("another node has that name")
         return await super().write(command, **more)
 
 
@@ -136,25 +131,6 @@ def test_a_service_that_the_catalog_refuses_is_answered_at_once_and_named_in_the
 
     run(main())
     assert "the catalog refuses service 'bad'" in [record.message for record in caplog.records if record.levelno == logging.WARNING]
-
-
-def test_services_of_a_node_that_the_catalog_refuses_are_told_all_the_same() -> None:
-    """It may have the node under a former ID, as after a restart with an empty data folder."""
-
-    async def main() -> None:
-        async with running() as bench:
-            assert isinstance(bench.cluster, SlowCluster)
-            bench.cluster.refuses_node = True
-            bench.cluster.catalog.node = Node("n1", "127.0.0.9")
-            bench.push._compare_at = 0.0
-            await bench.register("web")
-            assert bench.waited_s < 0.1
-            assert names(bench) == ["consul", "web"]
-            bench.cluster.refuses_node = False
-            await asyncio.sleep(60.0)
-            assert bench.cluster.catalog.node.address == "127.0.0.1"
-
-    run(main())
 
 
 def test_many_changes_at_once_are_few_writes() -> None:
