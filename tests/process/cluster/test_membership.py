@@ -345,7 +345,7 @@ def test_a_clone_of_a_living_node_takes_nothing_from_it(fleet: Fleet, client: No
         for server in fleet.servers:
             until_said(server, clone.node, "alive")
         told = clone.running.get("local") or clone.only
-        eventually(lambda: any("runs on a copy of the other's data folder" in line for line in list(told.lines)), SOON_S, "it is told why")
+        eventually(lambda: any("which gossip shows alive" in line for line in list(told.lines)), SOON_S, "it is told why")
         leader.cli("operator", "raft", "transfer-leader")
         new = eventually(lambda: fleet.leader() if fleet.leader() is not leader else None, SOON_S, "another leads")
         keeper = new.running.get("catalog") or new.only
