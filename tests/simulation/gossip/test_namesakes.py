@@ -86,8 +86,10 @@ def test_the_first_and_the_server_hear_of_a_namesake_that_only_a_client_has_met(
 def test_only_the_first_and_the_servers_keep_pinging_a_namesake(seed: int) -> None:
     pool = Pool(seed)
     pool.agent("second", "web", "2")
-    pool.run(29)
-    assert {name for name in ("first", *pool.others) if pool.told(name) == [True]} == {"first", "server"}
+    pool.run(6)
+    watchers = {name for name in pool.processes if pool.told(name)}
+    pool.run(20)
+    assert {name for name in watchers if pool.told(name) == [True]} == {"first", "second", "server"} != watchers
 
 
 def test_a_namesake_leaves_without_a_word_since_older_members_would_believe_it(seed: int) -> None:
