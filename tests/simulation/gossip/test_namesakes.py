@@ -25,7 +25,7 @@ class Pool(Simulation):
     """A server, four clients, and the client ``web`` with the ID 1 on the machine ``first``."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(seed, checks=False)
+        super().__init__(seed)
         self.start("server", tags={"role": "rostra", "id": "s"})
         self.others = ["server", *(self.start(f"c{number}", tags={"id": f"c{number}"}, join="server").name for number in range(4))]
         self.agent("first", "web", "1", incarnation=10)
@@ -36,6 +36,9 @@ class Pool(Simulation):
         process.core = Core(replace(process.core.config, name=name), process.envelope, random.Random(self.rng.random()), self.now)
         self.join(machine, "server")
         return process
+
+    def _check(self, process: Process) -> None:
+        """Checks nothing: a name may pass to a lower incarnation, and pings reach a process with another name."""
 
     def is_at(self, machine: str, *viewers: str) -> bool:
         """Whether ``web`` is alive on this machine, for the viewers or for all others."""
@@ -134,6 +137,16 @@ def test_a_member_that_moves_before_its_end_is_noticed_is_no_namesake(seed: int,
         pool.run_until(lambda: pool.is_at("second"), at_most=2)
     pool.run(30)
     assert not any(pool.told(viewer) for viewer in pool.processes)
+
+
+def test_two_members_that_swap_their_names_need_not_wait_for_each_others_return(seed: int) -> None:
+    pool = Pool(seed)
+    pool.agent("other", "db", "2", incarnation=10)
+    pool.run(3)
+    pool.agent("first", "db", "1")
+    pool.agent("other", "web", "2")
+    members = pool.processes["server"].core.serf.members
+    pool.run_until(lambda: pool.is_at("other", "server") and members.address("db") == pool.address("first"), at_most=20)
 
 
 def test_a_member_moves_also_if_its_machine_still_answers_at_the_old_address(seed: int) -> None:

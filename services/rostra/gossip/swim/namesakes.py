@@ -15,11 +15,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from rostra.gossip.swim.membership import CLAIMS_MAX, Membership, Node, Place, alive_message
+from rostra.gossip.swim.membership import CLAIMS_MAX, Membership, Node, NodeState, Place, alive_message
 from rostra.gossip.swim.probe import Send
 from rostra.gossip.wire.address import Address
 from rostra.gossip.wire.messages import Ack, Alive, Ping
-from rostra.gossip.wire.tags import decode_tags
+from rostra.gossip.wire.tags import decode_tags, same_id
 
 _SURE_ROUNDS: Final = 3
 """Both processes must answer in so many rounds. A process that has just been replaced may still answer once."""
@@ -94,6 +94,8 @@ class Namesakes:
         if ack.sequence == watch.sequence:
             watch.answers, watch.answered_in = watch.answers + 1, watch.rounds
             self._membership.reconsider(rival, now)
+            if rival in self._membership.claims and self._was_renamed(rival.name):
+                self._membership.grant(rival, now)
         else:
             watch.holder_answers, watch.holder_answered_in = watch.holder_answers + 1, watch.rounds
         return True
@@ -134,6 +136,16 @@ class Namesakes:
             del self._by_sequence[watch.sequence]
             self._tell(watch, None)
         return [send for rival in rivals for send in self._round(rival)]
+
+    def _was_renamed(self, name: str) -> bool:
+        """Whether the member has failed, and its node ID lives on under another name. Then its name need not be kept for its return."""
+        membership = self._membership
+        former = membership.nodes.get(name)
+        if former is None or former.state is not NodeState.DEAD or not (node_id := decode_tags(former.meta).get("id", "").encode()):
+            return False
+        metas = [node.meta for node in membership.nodes.values() if node_id in node.meta and not node.state.is_gone]
+        metas += [claim.meta for claim in membership.claims.values() if node_id in claim.meta and claim.node != name]
+        return any(same_id(former.meta, meta) for meta in metas)
 
     def _leaves_to_servers(self, rival: Place, watch: _Watch) -> bool:
         """Whether this is a client that has watched a namesake of another member for long enough. In time, all members would ping it."""
