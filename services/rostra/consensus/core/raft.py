@@ -106,6 +106,8 @@ class Core:
         """The number of ignored messages: for another cluster or store, or with entries that do not fit together."""
         self.cannot_write = False
         """Whether the disk is full. The driver sets it, and the answers to the leader tell it."""
+        self.holds_back_s = 0.0
+        """An election starts so much later. The driver sets it while this server makes no progress, so that another one wins."""
 
         # A restarted server does not remember when it last promised not to vote, so it keeps the longest promise that it may have made. It
         # makes no longer promise before the length of that promise is on disk.
@@ -182,7 +184,7 @@ class Core:
     def deadline(self) -> float:
         """When ``tick`` has something to do next; infinity if only other input can change anything."""
         if self.role is not Role.LEADER:
-            return self._election_at if self._may_campaign() else math.inf
+            return self._election_at + self.holds_back_s if self._may_campaign() else math.inf
         if not self._progress:
             return math.inf
         transfer_at = math.inf if self._transfer is None else self._transfer.until
@@ -229,7 +231,7 @@ class Core:
             self._promise_goal_s = self.timing.heartbeat_timeout_s
         if self.role is Role.LEADER:
             self._tick_leader(now)
-        elif now >= self._election_at and self._may_campaign():
+        elif now >= self._election_at + self.holds_back_s and self._may_campaign():
             if self.role is Role.FOLLOWER:
                 self._emit(events.HeartbeatTimedOut(self.leader, self.term))
             self._campaign(now, pre_vote=self.configuration.voters != {self.id})
