@@ -60,6 +60,8 @@ def _stamp(unix_time_s: float) -> str:
 def _fields(record: logging.LogRecord) -> dict[str, Any]:
     """The fields of a record, and the ID of the request that the present task works on."""
     fields = {name: value for name, value in vars(record).items() if name not in _STANDARD}
+    if isinstance(error := fields.get("error"), BaseException) and not str(error):
+        fields["error"] = type(error).__name__  # such as MemoryError, which has no text
     trace = STEP.get().trace
     return fields | log_fields(trace) if trace and "x_request_id" not in fields else fields
 

@@ -38,6 +38,12 @@ def test_text_has_time_level_module_event_and_fields(capsys: pytest.CaptureFixtu
     assert line[23:] == 'Z [WARN]  raft: became leader: term=4 reason="no one else" leader="" known=none sole=true\n'
 
 
+def test_an_error_without_a_text_has_its_name(capsys: pytest.CaptureFixture[str]) -> None:
+    logs.configure("info")
+    logging.getLogger("rostra.agent").error("role failed", extra={"error": MemoryError()})
+    assert capsys.readouterr().out.endswith("role failed: error=MemoryError\n")
+
+
 def test_json_has_the_fields_beside_consuls_keys(capsys: pytest.CaptureFixture[str]) -> None:
     logs.configure("info", as_json=True)
     logging.getLogger("rostra.raft").info("became leader", extra={"term": 4, "peer": Path("x")})
