@@ -221,6 +221,11 @@ class AttachStream(BidiStream[consensus_pb2.AttachRequest, consensus_pb2.AttachR
         """Reports that everything up to ``index`` is applied, so that the server sends more entries."""
         await self.write(consensus_pb2.AttachRequest(applied_index=index))
 
+    async def send_pulse(self, index: int, *, lacks_gossip: bool, advised_snapshot_index: int) -> None:
+        """As ``report_applied``, and shows that this process runs. After the first call, the server expects one each second."""
+        pulse = consensus_pb2.Pulse(lacks_gossip=lacks_gossip, advised_snapshot_index=advised_snapshot_index)
+        await self.write(consensus_pb2.AttachRequest(applied_index=index, pulse=pulse))
+
     async def send_snapshot_start(self, start: SnapshotStart) -> None:
         """Begins to send a snapshot."""
         header = raft_pb2.SnapshotHeader(
