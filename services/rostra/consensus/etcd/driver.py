@@ -32,12 +32,12 @@ from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.service.report import describe_configuration
 from rostra.consensus.service.view import Leadership
 from rostra.consensus.service.watch import Watched
-from rostra.errors import Conflict, NoLeader, NotLeader, Timeout, Unavailable, UnknownOutcome
+from rostra.errors import Conflict, NoLeader, NotLeader, Timeout, UnknownOutcome
 
 log = logging.getLogger("rostra.consensus")
 
 DUTIES_S: Final = 0.5
-"""Interval of the checks for a snapshot, a missing state machine, and a silent etcd."""
+"""Interval of the checks for a snapshot and a silent etcd."""
 NOBODY: Final = Leadership(0, None, "", "", is_leader=False)
 
 
@@ -121,23 +121,16 @@ class EtcdConsensus:
 
     async def _do_duties(self) -> None:
         clock = asyncio.get_running_loop().time
-        missing_since = clock()
         while True:
             await asyncio.sleep(DUTIES_S)
             self._update_leadership()
-            leads = self._office.leads
-            self.state_machines.check(clock(), leads=leads)
-            if self.state_machines.has_primary or not leads:
-                missing_since = clock()
-            elif clock() - missing_since > self._limits.primary_grace_s and len(self.view.servers) > 1:
-                log.warning("no state machine attached: handing over leadership")
-                with contextlib.suppress(Unavailable):
-                    await self._office.resign()
+            self.state_machines.check(clock(), leads=self._office.leads)
 
     def _is_fit_to_lead(self) -> bool:
-        """A server without a state machine leaves the office to others for ``primary_grace_s``. If that is infinite, none is expected."""
+        """A server with a hindrance leaves the office to others for ``primary_grace_s``. If that is infinite, it needs no state machine."""
         grace_s, vacant_s = self._limits.primary_grace_s, asyncio.get_running_loop().time() - self._vacant_since
-        return self.state_machines.has_primary or len(self.view.servers) < 2 or grace_s == math.inf or vacant_s > grace_s
+        is_fit = self.state_machines.has_primary and self.state_machines.stalls.hindrance is None
+        return is_fit or len(self.view.servers) < 2 or grace_s == math.inf or vacant_s > grace_s
 
     # -- proposals ---------------------------------------------------------------------------------------------------
 

@@ -29,7 +29,7 @@ class StateMachines(Attachments):
     """The leader's primary makes the snapshots for all servers."""
 
     def __init__(self, state: State, snapshots: Snapshots, limits: Limits) -> None:
-        super().__init__(state)
+        super().__init__(state, limits.primary_grace_s)
         self._state = state
         self._snapshots = snapshots
         self._limits = limits
@@ -63,6 +63,7 @@ class StateMachines(Attachments):
         is_due = unsaved >= allowance(size)
         if now >= self._next_check_at:
             self._next_check_at = now + self._limits.snapshot_interval_s
+            is_due |= primary.advised_snapshot_index > index
             is_due |= primary.applied_index - index >= self._limits.snapshot_threshold and unsaved >= size
         if is_due:
             self._ask_again_at = now + ASK_AGAIN_S

@@ -25,6 +25,7 @@ from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import CheckCommand, accept_any
 from rostra.consensus.service.servicer import ConsensusServicer
+from rostra.consensus.service.succession import Succession
 from rostra.version import COMMAND_LEVEL
 
 log = logging.getLogger("rostra.consensus")
@@ -77,6 +78,9 @@ class EtcdRole:
             compact=settings.compact,
             rng=rng,
         )
+        self._succession = Succession(
+            self.consensus, self._peers.ask_status_of, lambda _: self.consensus.transfer_leadership(), elects=False
+        )
         membership = EtcdMembership(self.consensus, members, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.ticket_check = self._peers.ticket_check
@@ -100,6 +104,7 @@ class EtcdRole:
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._peers.run(), name="consensus: peers")
+                tasks.create_task(self._succession.run(), name="consensus: progress")
                 tasks.create_task(self._health.run(), name="etcd: health")
                 tasks.create_task(self._report_leaders(), name="consensus: report leaders")
                 await consensus.run()
