@@ -26,6 +26,7 @@ from typing import Final
 
 import lmdb
 
+from rostra.consensus.storage.disk_store import JOURNAL_FILE
 from rostra.consensus.storage.lmdb_store import DAMAGE, LOG_FILE, LmdbStore
 from rostra.consensus.storage.snapshots import FileSnapshots
 from rostra.consensus.storage.storage import StorageDamaged
@@ -54,7 +55,10 @@ class StoreCheck:
     def before_start(self) -> None:
         """Returns if the store can be opened, or if there is none yet. Otherwise raises ``StorageDamaged`` with the reason."""
         path = self._folder / LOG_FILE
-        if not path.exists():
+        if not path.exists() or not path.stat().st_size:
+            if later := _made_after_the_log(self._folder):
+                state = "empty" if path.exists() else "missing"
+                raise refusal(self._folder, f"{path} is {state}, but {later[0]} shows that this server had a log")
             return
         command = [sys.executable, "-P", "-m", "rostra.consensus.storage.check", str(self._folder)]
         # The child gets its own session: otherwise Ctrl-C in a terminal would also end the child.
@@ -83,15 +87,21 @@ class StoreCheck:
         code = self._child.wait()
         reason = errors.strip().rpartition("\n")[2]
         if code == EXIT_DAMAGED:
-            raise StorageDamaged(reason)
+            raise refusal(self._folder, reason)
         if -code in SIGNALS_OF_DAMAGE:
-            raise StorageDamaged(
-                f"{self._folder / LOG_FILE} is damaged: the process that checked it was ended by {signal.Signals(-code).name}. "
-                "Restore this server from its peers: move the folder away and let it join again as a new server"
-            )
+            raise refusal(self._folder, f"it is damaged: the process that checked it was ended by {signal.Signals(-code).name}")
         if code and not self._is_stopped:
             reason = signal.Signals(-code).name if code < 0 else reason
             log.warning("the check of the log was ended before its end", extra={"folder": self._folder, "reason": reason})
+
+
+def refusal(folder: Path, reason: str) -> StorageDamaged:
+    """The error with which a server ends: the reason with the name of the file, and the way out."""
+    named = reason if f"{folder}{os.sep}" in reason else f"{folder / LOG_FILE}: {reason}"
+    return StorageDamaged(
+        f"{named}. Move the folder {folder} away. If other servers have the log, start this one without -bootstrap: it joins as a new "
+        "server. If it was the only one, start it and restore a backup (docs/guides/operate/recovery.md)"
+    )
 
 
 def check_here(folder: Path) -> int:
@@ -114,13 +124,16 @@ def check_here(folder: Path) -> int:
         store.close()
 
 
+def _made_after_the_log(folder: Path) -> list[Path]:
+    """What exists of the things that a first start creates only when the log is on disk."""
+    return [path for path in (folder / JOURNAL_FILE, folder / SNAPSHOTS) if path.exists()]
+
+
 def _is_unused(folder: Path) -> bool:
-    """Whether a first start ended after it created the file and before it wrote to it. The snapshot folder is created after that."""
+    """Whether a first start ended after it created the file and before it wrote to it."""
     path = folder / LOG_FILE
-    if (folder / SNAPSHOTS).exists():
+    if _made_after_the_log(folder):
         return False
-    if path.stat().st_size == 0:
-        return True
     with lmdb.open(str(path), subdir=False, readonly=True, lock=False, max_dbs=4) as environment:
         try:
             meta = environment.open_db(b"meta", create=False)

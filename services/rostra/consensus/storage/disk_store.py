@@ -58,7 +58,9 @@ class DiskStore:
         if mark is None:
             return
         try:
-            writes = [write for record in read_records(self._path, mark.size, mark.generation) for write in _DECODE(record)]
+            writes = [
+                write for record in read_records(self._path, mark.size, mark.generation, mark.sealed_before) for write in _DECODE(record)
+            ]
         except msgspec.MsgspecError as error:
             raise StorageDamaged(f"{self._path} was not written by this version of rostra: {error}") from error
         self._tree.perform_and_mark(writes, None, may_use_reserve=True)
@@ -124,7 +126,7 @@ class DiskStore:
 
     def _settle(self, writes: Sequence[Write], *, may_use_reserve: bool = False) -> None:
         """Brings everything to LMDB, and begins the journal anew. After ``StorageFull``, everything is as before."""
-        mark = JournalMark(random.getrandbits(64), self._journal_bytes)
+        mark = JournalMark(random.getrandbits(64), self._journal_bytes, self._journal.sealed_generation)
         with self._noting_failure():
             self._tree.perform_and_mark([*self._pending, *writes], mark, may_use_reserve=may_use_reserve)
         self._journal.begin(mark.generation)

@@ -57,6 +57,7 @@ DELETIONS_PER_STEP = 32
 DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError, lmdb.NotFoundError)
 """LMDB's errors that mean a damaged file. The others are problems of the machine: memory, locks, permissions."""
 
+_META_KEYS = frozenset({b"format_version", b"store_id", b"base", b"hard_state", b"snapshot", b"journal"})
 _KEY = struct.Struct(">Q")
 _ENTRY = struct.Struct(">QBq")
 _CHECKSUM = struct.Struct(">I")
@@ -67,10 +68,12 @@ _ENCODE = msgspec.msgpack.Encoder().encode
 
 
 class JournalMark(msgspec.Struct, frozen=True, array_like=True):
-    """Says that the folder has a journal of ``size`` bytes, and that its records of this generation are newer than the tables."""
+    """Says that the folder has a journal of ``size`` bytes, and that its records of this generation are newer than the tables.
+    ``sealed_before`` is for ``read_records``. Versions before 0.4 ignore it."""
 
     generation: int
     size: int
+    sealed_before: int | None = None
 
 
 _MARK_DECODER = msgspec.msgpack.Decoder(JournalMark)
@@ -93,19 +96,20 @@ class LmdbStore:
         has_journal: bool = False,
     ) -> None:
         self._folder = folder
+        self._path = folder / LOG_FILE
         self._formats = {FORMAT_VERSION, JOURNAL_VERSION} if read_only or has_journal else {FORMAT_VERSION}
         self._reserve_bytes = reserve_bytes
         self._failed = False
         self._lock = -1 if read_only else _lock_folder(folder)
         try:
-            self._file = LmdbFile(folder / LOG_FILE, map_size, read_only=read_only)
+            self._file = LmdbFile(self._path, map_size, read_only=read_only)
             if not read_only:
                 self._file.environment.reader_check()
                 remove_copies(folder)
         except (lmdb.Error, OSError) as error:
             self._unlock()
             kind = StorageDamaged if isinstance(error, DAMAGE) else StorageFailed
-            raise kind(f"{folder}: the log cannot be opened: {error}") from error
+            raise kind(f"{self._path}: the log cannot be opened: {error}") from error
         self._file_in_use = threading.Lock()
         """Held by the thread that reads entries, so that ``shrink`` does not close the file under it."""
         self.latest_snapshot: SnapshotMeta | None = None
@@ -123,22 +127,31 @@ class LmdbStore:
             version = transaction.get(b"format_version")
             if version is None:
                 if read_only:
-                    raise StorageDamaged(f"{self._folder}: the log has no format version")
+                    raise StorageDamaged(f"{self._path}: the log has no format version")
                 store_id = str(uuid.uuid4())
                 self._put(transaction, b"store_id", store_id.encode())
                 self._put(transaction, b"base", _BASE.pack(0, 0, 0))
                 transaction.put(b"format_version", str(FORMAT_VERSION).encode())
             elif not bytes(version).isdigit():
-                raise StorageDamaged(f"{self._folder}: the format version of the log is not a number")
+                raise StorageDamaged(f"{self._path}: the format version of the log is not a number")
             elif int(version) not in self._formats:
                 raise Unsupported(
                     f"{self._folder} holds a log of format {int(version)}; this version of rostra reads format {max(self._formats)}"
                 )
             else:
+                self._check_names(transaction, int(version))
                 store_id = self._get(transaction, b"store_id").decode()
         if not read_only:
             sync_folder(self._folder)
         return store_id
+
+    def _check_names(self, transaction: lmdb.Transaction, version: int) -> None:
+        """Some values are optional, so one whose name is damaged would count as never written."""
+        names = {bytes(name) for name in transaction.cursor().iternext(values=False)}
+        if unknown := names - _META_KEYS:
+            raise StorageDamaged(f"{self._path}: the name of a value is damaged: {min(unknown)[:40]!r}")
+        if version == JOURNAL_VERSION and b"journal" not in names:
+            raise StorageDamaged(f"{self._path}: its format has a journal, but it names none")
 
     # -- reading -----------------------------------------------------------------------------------------------------
 
@@ -158,7 +171,7 @@ class LmdbStore:
                 for key, value in transaction.cursor(db=self._file.configurations)
             ]
         if len(lengths) < last_index - base_index:
-            raise StorageDamaged(f"{self._folder}: an entry between {base_index} and {last_index} is missing from the log")
+            raise StorageDamaged(f"{self._path}: an entry between {base_index} and {last_index} is missing from the log")
         self._base_index = base_index
         self.latest_snapshot = _SNAPSHOT_DECODER.decode(_checked(b"snapshot", snapshot, "snapshot")) if snapshot else None
         return Recovered(
@@ -180,7 +193,7 @@ class LmdbStore:
             for index, (key, value) in zip(range(low, high), cursor, strict=False):
                 entries.append(_decode_entry(index, key, value))
         if len(entries) != high - low:
-            raise StorageDamaged(f"{self._folder}: entry {low + len(entries)} is missing from the log")
+            raise StorageDamaged(f"{self._path}: entry {low + len(entries)} is missing from the log")
         return entries
 
     def term(self, index: int) -> int:
@@ -348,7 +361,7 @@ class LmdbStore:
     def _get(self, transaction: lmdb.Transaction, key: bytes) -> bytes:
         value = transaction.get(key, db=self._file.meta)
         if value is None:
-            raise StorageDamaged(f"{self._folder}: {key.decode()} is missing")
+            raise StorageDamaged(f"{self._path}: {key.decode()} is missing")
         return _checked(key, bytes(value), key.decode())
 
 

@@ -202,7 +202,7 @@ class _FileWriter:
 
 def _layout(file: BinaryIO, meta: SnapshotMeta) -> tuple[int, int, int]:
     """The start, length and checksum of the data. Raises ``StorageDamaged`` if the header is not the one of ``meta``."""
-    damaged = StorageDamaged(f"snapshot {meta.snapshot_id} is damaged or cut short")
+    damaged = StorageDamaged(f"{file.name} is damaged or cut short")
     file_size = os.fstat(file.fileno()).st_size
     head = file.read(len(MAGIC) + _HEAD.size)
     if len(head) < len(MAGIC) + _HEAD.size or not head.startswith(MAGIC):

@@ -56,7 +56,7 @@ def test_a_server_starts_on_a_full_disk_and_then_refuses(folder: Path, monkeypat
 def test_a_record_that_is_half_there_was_never_acknowledged(folder: Path) -> None:
     journal = bytearray((folder / JOURNAL_FILE).read_bytes())
     last = records(journal)[-1]
-    journal[last + 20 :] = bytes(len(journal) - last - 20)
+    journal[last + 20 : last + 4096] = bytes(4096 - 20)
     (folder / JOURNAL_FILE).write_bytes(journal)
     assert DiskStore(folder).recover().last_index == WRITES - 1
 
