@@ -3,6 +3,7 @@
 ``servicer``        SnapshotService
 ``backup``          a backup file from the state, and the parts of a restore from the records of one; pure
 ``restore_upload``  checks an uploaded backup file and proposes its parts
+``memory``          refuses a backup that is too large for the memory
 ``schedule``        makes, verifies and deletes the scheduled backups of this server
 ``destinations``    a folder, or a bucket of S3
 ``announcer``       tells all nodes how the scheduled backups go

@@ -20,6 +20,7 @@ from typing import IO, Final
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import PartMaker, packed
+from rostra.catalog.backup.memory import require_memory
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.metrics import STATE_MACHINE
 from rostra.common.backup.frames import LENGTH
@@ -57,6 +58,7 @@ async def restore(
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES))
     with _Spool() as spool:
         await _read(chunks, reader, maker, spool)
+        await asyncio.to_thread(require_memory, reader.summary)
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
