@@ -1,4 +1,8 @@
-"""Ends sessions that were not renewed in time, while this server leads."""
+"""Ends sessions that were not renewed in time, while this server leads.
+
+Only the time counts in which this leader could renew. While any timer runs, it tries the steps of a renewal every ``PROBE_S``, and directly
+before it ends a session. If that is late, because the process stood still or the state was not fresh, the timers stood still too.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +26,11 @@ LOOK_S: Final = 0.05
 """Shortest time between two looks at the list of sessions, so that many new ones cost one look."""
 TRY_AGAIN_S: Final = 0.5
 """Pause after a session could not be ended."""
+PROBE_S: Final = 0.5
+LATE_S: Final = 0.25
+"""A probe that is later than this shows a time without service."""
+OUTAGE_S: Final = 5.0
+"""After so long without service, clients must connect again. So all timers start again, as with a new leader."""
 
 
 class SessionExpiry:
@@ -35,18 +44,26 @@ class SessionExpiry:
         self._timers = SessionTimers(multiplier)
         self._term = 0
         """The term in which the timers run; 0: this server does not lead."""
+        self._lost_s = 0.0
+        """The sum of the times without service. The clock of the timers is behind that of the event loop by so much."""
 
     async def renew(self, session_id: str) -> tuple[Session, float | None]:
         """Starts the time to live of a session again. Returns the session and the seconds until it ends. Raises ``NotFound``, or
         ``NotLeader``. The lease of the leader shows that no other server ends the session meanwhile."""
-        if not self._reads.fresh_index_now(Consistency.DEFAULT):
-            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+        await self._be_fresh()
         if not self._term or not self._leads(self._term):
             raise NotLeader(self._leadership.current.leader)
         session = self._driver.state.store.sessions.get(session_id.lower())
         if session is None:
             raise NotFound(f"Session id '{session_id}' not found")
-        return session, self._timers.renew(session, asyncio.get_running_loop().time())
+        return session, self._timers.renew(session, self._now())
+
+    async def _be_fresh(self) -> None:
+        if not self._reads.fresh_index_now(Consistency.DEFAULT):
+            await self._reads.wait_until_fresh(Consistency.DEFAULT)
+
+    def _now(self) -> float:
+        return asyncio.get_running_loop().time() - self._lost_s
 
     async def renew_all(self, session_ids: Iterable[str]) -> set[str]:
         """Renews many sessions as ``renew`` does. Returns the IDs of those that have ended."""
@@ -87,15 +104,21 @@ class SessionExpiry:
         sessions = asyncio.ensure_future(self._watch_sessions(wake))
         overdue: list[str] = []
         loop = asyncio.get_running_loop()
+        probe_at: float | None = None
         try:
             while self._leads(term):
                 wake.clear()
-                self._timers.follow(self._driver.state.store.sessions, loop.time())
-                self._term = term
-                overdue = await self._end([*overdue, *self._timers.due(loop.time())], term)
-                end = loop.time() + TRY_AGAIN_S if overdue else self._timers.next_end
+                if probe_at is not None:
+                    await self._probe(probe_at)
+                self._timers.follow(self._driver.state.store.sessions, self._now())
+                self._term, probe_at = term, loop.time() + PROBE_S
+                overdue = await self._end([*overdue, *self._timers.due(self._now())], term)
+                end = self._timers.next_end
+                if end is None:
+                    probe_at = None
+                wait_s = TRY_AGAIN_S if overdue else None if end is None else min(end - self._now(), PROBE_S)
                 try:
-                    async with asyncio.timeout_at(end):
+                    async with asyncio.timeout(wait_s):
                         await wake.wait()
                         await asyncio.sleep(LOOK_S)
                 except TimeoutError:
@@ -103,6 +126,16 @@ class SessionExpiry:
         finally:
             sessions.cancel()
             forget()
+
+    async def _probe(self, due_at: float) -> None:
+        """Waits until a renewal would succeed, and takes the time beyond ``due_at`` off the timers."""
+        await self._be_fresh()
+        late_s = asyncio.get_running_loop().time() - due_at
+        if late_s > OUTAGE_S:
+            log.warning("sessions could not be renewed for some time: their time to live starts again", extra={"seconds": round(late_s, 1)})
+            self._timers.restart()
+        elif late_s > LATE_S:
+            self._lost_s += late_s
 
     async def _watch_sessions(self, wake: asyncio.Event) -> None:
         while True:

@@ -16,6 +16,7 @@ from rostra.common.rpc.status import error_from_rpc
 from rostra.errors import BadRequest, Conflict, NotFound, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
+from tests.support.virtual_time import skip, stopped_clock
 
 from ..conftest import World
 from ..fake_consensus_servicer import IDENTITY
@@ -95,6 +96,36 @@ async def test_a_session_that_is_not_renewed_ends(ready: World, monkeypatch: pyt
     await ready.sessions.create(session(ttl=TTL))
     await ready.until(lambda: len(ready.role.driver.state.store.sessions) == 1)
     assert await ids(ready) == [lasting]
+
+
+async def pass_time(seconds: float) -> None:
+    for _ in range(round(seconds * 2)):
+        await skip(0.5)
+
+
+@pytest.mark.parametrize(
+    ("cause", "outage_s", "ends_within_s"),
+    [("the process stands still", 4, 3), ("the process stands still", 60, 21), ("the state is not fresh", 6, 21)],
+)
+async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
+    near: World, cause: str, outage_s: int, ends_within_s: int
+) -> None:
+    near.consensus.lead(1, here=True)
+    await near.client.register(registration("a"))
+    await near.sessions.create(session(ttl=TTL))
+    await near.until(lambda: near.role.session_expiry._timers.next_end is not None)
+    await pass_time(17)
+    if cause == "the process stands still":
+        with stopped_clock() as move:
+            move(outage_s)
+    else:
+        near.role.driver.applied.index, near.role.driver.applied.is_in_doubt = 0, True
+        await pass_time(outage_s)
+        near.role.driver.applied.advance(near.role.driver.state.applied_index)
+    await pass_time(1)
+    assert len(await ids(near)) == 1
+    await pass_time(ends_within_s)
+    assert await ids(near) == []
 
 
 async def test_only_the_leader_ends_sessions(near: World) -> None:
