@@ -16,7 +16,7 @@ from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 from rostra.v1 import raft_pb2 as rostra_dot_v1_dot_raft__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/consensus.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/raft.proto\"i\n\x0eProposeRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12)\n\x05\x62\x61tch\x18\x02 \x01(\x0b\x32\x18.rostra.v1.ProposalBatchH\x00\x42\t\n\x07\x63ontent\"7\n\rProposalBatch\x12&\n\tproposals\x18\x01 \x03(\x0b\x32\x13.rostra.v1.Proposal\"\x85\x01\n\x08Proposal\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x14\n\x0conly_in_term\x18\x04 \x01(\x04\x12\x11\n\tforwarded\x18\x05 \x01(\x08\x12\r\n\x05level\x18\x06 \x01(\r\x12\r\n\x05trace\x18\x07 \x01(\t\"n\n\x0fProposeResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12-\n\x07results\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.ProposalResultsH\x00\x42\t\n\x07\x63ontent\"=\n\x0fProposalResults\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.rostra.v1.ProposalResult\"f\n\x0eProposalResult\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12%\n\x05\x65rror\x18\x04 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"g\n\x10ReadIndexRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12%\n\x05round\x18\x02 \x01(\x0b\x32\x14.rostra.v1.ReadRoundH\x00\x42\t\n\x07\x63ontent\"[\n\tReadRound\x12\r\n\x05round\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"o\n\x11ReadIndexResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12,\n\x06result\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.ReadRoundResultH\x00\x42\t\n\x07\x63ontent\"V\n\x0fReadRoundResult\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"V\n\x13GetReadIndexRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"%\n\x14GetReadIndexResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"\xaa\x01\n\rAttachRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12%\n\x04open\x18\x02 \x01(\x0b\x32\x15.rostra.v1.AttachOpenH\x00\x12\x17\n\rapplied_index\x18\x03 \x01(\x04H\x00\x12+\n\x08snapshot\x18\x04 \x01(\x0b\x32\x17.rostra.v1.SnapshotPartH\x00\x42\t\n\x07\x63ontent\"\x8b\x01\n\nAttachOpen\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07primary\x18\x04 \x01(\x08\x12\x14\n\x0cwindow_bytes\x18\x05 \x01(\r\x12\x15\n\rcommand_level\x18\x06 \x01(\r\"\xd1\x01\n\x0e\x41ttachResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12+\n\x08snapshot\x18\x02 \x01(\x0b\x32\x17.rostra.v1.SnapshotPartH\x00\x12.\n\x07\x65ntries\x18\x03 \x01(\x0b\x32\x1b.rostra.v1.CommittedEntriesH\x00\x12\x34\n\x0fsnapshot_wanted\x18\x04 \x01(\x0b\x32\x19.rostra.v1.SnapshotWantedH\x00\x42\t\n\x07\x63ontent\"n\n\x0cSnapshotPart\x12+\n\x06header\x18\x01 \x01(\x0b\x32\x19.rostra.v1.SnapshotHeaderH\x00\x12)\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x18.rostra.v1.SnapshotChunkH\x00\x42\x06\n\x04part\"N\n\x10\x43ommittedEntries\x12$\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x13.rostra.v1.LogEntry\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\"\'\n\x0eSnapshotWanted\x12\x15\n\rminimum_index\x18\x01 \x01(\x04\"9\n\x16WatchLeadershipRequest\x12\x1f\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.Hello\"r\n\x17WatchLeadershipResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12+\n\nleadership\x18\x02 \x01(\x0b\x32\x15.rostra.v1.LeadershipH\x00\x42\x07\n\x05\x65vent\"\x9d\x01\n\nLeadership\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0e\n\x06leader\x18\x02 \x01(\t\x12\x16\n\x0eleader_address\x18\x03 \x01(\t\x12\x11\n\tis_leader\x18\x04 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x06 \x01(\x04\x12\x17\n\x0fneeds_no_leader\x18\x07 \x01(\x08\"6\n ConsensusServiceGetStatusRequest\x12\x12\n\nticket_for\x18\x01 \x01(\t\"\xb4\x02\n!ConsensusServiceGetStatusResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x1d\n\x02id\x18\x02 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12\r\n\x05state\x18\x03 \x01(\t\x12)\n\nleadership\x18\x04 \x01(\x0b\x32\x15.rostra.v1.Leadership\x12\x46\n\x05stats\x18\x05 \x03(\x0b\x32\x37.rostra.v1.ConsensusServiceGetStatusResponse.StatsEntry\x12\x15\n\rcommand_level\x18\x06 \x01(\r\x12\x15\n\rticket_digest\x18\x07 \x01(\x0c\x1a,\n\nStatsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\".\n\x17GetConfigurationRequest\x12\x13\n\x0b\x66rom_leader\x18\x01 \x01(\x08\"\xba\x01\n\x18GetConfigurationResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12/\n\rconfiguration\x18\x02 \x01(\x0b\x32\x18.rostra.v1.Configuration\x12!\n\x06leader\x18\x03 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12+\n\x08progress\x18\x04 \x03(\x0b\x32\x19.rostra.v1.MemberProgress\x12\x0e\n\x06\x65ngine\x18\x05 \x01(\t\"s\n\x0eMemberProgress\x12\x1d\n\x02id\x18\x01 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12\x13\n\x0bmatch_index\x18\x02 \x01(\x04\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12\x14\n\x0c\x63\x61nnot_write\x18\x04 \x01(\x08\"\x82\x01\n\x13\x43hangeMemberRequest\x12-\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x1d.rostra.v1.MemberChangeAction\x12%\n\x06member\x18\x02 \x01(\x0b\x32\x15.rostra.v1.RaftMember\x12\x15\n\ronly_at_index\x18\x03 \x01(\x04\"%\n\x14\x43hangeMemberResponse\x12\r\n\x05index\x18\x01 \x01(\x04\",\n\x19TransferLeadershipRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\",\n\x1aTransferLeadershipResponse\x12\x0e\n\x06leader\x18\x01 \x01(\t\":\n\x10\x42ootstrapRequest\x12&\n\x07members\x18\x01 \x03(\x0b\x32\x15.rostra.v1.RaftMember\"\'\n\x11\x42ootstrapResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t*\xa3\x01\n\x12MemberChangeAction\x12$\n MEMBER_CHANGE_ACTION_UNSPECIFIED\x10\x00\x12$\n MEMBER_CHANGE_ACTION_ADD_LEARNER\x10\x01\x12 \n\x1cMEMBER_CHANGE_ACTION_PROMOTE\x10\x02\x12\x1f\n\x1bMEMBER_CHANGE_ACTION_REMOVE\x10\x03\x32\xd5\x06\n\x10\x43onsensusService\x12\x44\n\x07Propose\x12\x19.rostra.v1.ProposeRequest\x1a\x1a.rostra.v1.ProposeResponse(\x01\x30\x01\x12J\n\tReadIndex\x12\x1b.rostra.v1.ReadIndexRequest\x1a\x1c.rostra.v1.ReadIndexResponse(\x01\x30\x01\x12O\n\x0cGetReadIndex\x12\x1e.rostra.v1.GetReadIndexRequest\x1a\x1f.rostra.v1.GetReadIndexResponse\x12\x41\n\x06\x41ttach\x12\x18.rostra.v1.AttachRequest\x1a\x19.rostra.v1.AttachResponse(\x01\x30\x01\x12Z\n\x0fWatchLeadership\x12!.rostra.v1.WatchLeadershipRequest\x1a\".rostra.v1.WatchLeadershipResponse0\x01\x12\x66\n\tGetStatus\x12+.rostra.v1.ConsensusServiceGetStatusRequest\x1a,.rostra.v1.ConsensusServiceGetStatusResponse\x12[\n\x10GetConfiguration\x12\".rostra.v1.GetConfigurationRequest\x1a#.rostra.v1.GetConfigurationResponse\x12O\n\x0c\x43hangeMember\x12\x1e.rostra.v1.ChangeMemberRequest\x1a\x1f.rostra.v1.ChangeMemberResponse\x12\x61\n\x12TransferLeadership\x12$.rostra.v1.TransferLeadershipRequest\x1a%.rostra.v1.TransferLeadershipResponse\x12\x46\n\tBootstrap\x12\x1b.rostra.v1.BootstrapRequest\x1a\x1c.rostra.v1.BootstrapResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x19rostra/v1/consensus.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/raft.proto\"i\n\x0eProposeRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12)\n\x05\x62\x61tch\x18\x02 \x01(\x0b\x32\x18.rostra.v1.ProposalBatchH\x00\x42\t\n\x07\x63ontent\"7\n\rProposalBatch\x12&\n\tproposals\x18\x01 \x03(\x0b\x32\x13.rostra.v1.Proposal\"\x85\x01\n\x08Proposal\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x14\n\x0conly_in_term\x18\x04 \x01(\x04\x12\x11\n\tforwarded\x18\x05 \x01(\x08\x12\r\n\x05level\x18\x06 \x01(\r\x12\r\n\x05trace\x18\x07 \x01(\t\"n\n\x0fProposeResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12-\n\x07results\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.ProposalResultsH\x00\x42\t\n\x07\x63ontent\"=\n\x0fProposalResults\x12*\n\x07results\x18\x01 \x03(\x0b\x32\x19.rostra.v1.ProposalResult\"f\n\x0eProposalResult\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04term\x18\x03 \x01(\x04\x12%\n\x05\x65rror\x18\x04 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"g\n\x10ReadIndexRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12%\n\x05round\x18\x02 \x01(\x0b\x32\x14.rostra.v1.ReadRoundH\x00\x42\t\n\x07\x63ontent\"[\n\tReadRound\x12\r\n\x05round\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"o\n\x11ReadIndexResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12,\n\x06result\x18\x02 \x01(\x0b\x32\x1a.rostra.v1.ReadRoundResultH\x00\x42\t\n\x07\x63ontent\"V\n\x0fReadRoundResult\x12\r\n\x05round\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"V\n\x13GetReadIndexRequest\x12+\n\x0b\x63onsistency\x18\x01 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\"%\n\x14GetReadIndexResponse\x12\r\n\x05index\x18\x01 \x01(\x04\"\xcb\x01\n\rAttachRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12%\n\x04open\x18\x02 \x01(\x0b\x32\x15.rostra.v1.AttachOpenH\x00\x12\x17\n\rapplied_index\x18\x03 \x01(\x04H\x00\x12+\n\x08snapshot\x18\x04 \x01(\x0b\x32\x17.rostra.v1.SnapshotPartH\x00\x12\x1f\n\x05pulse\x18\x05 \x01(\x0b\x32\x10.rostra.v1.PulseB\t\n\x07\x63ontent\"=\n\x05Pulse\x12\x14\n\x0clacks_gossip\x18\x01 \x01(\x08\x12\x1e\n\x16\x61\x64vised_snapshot_index\x18\x02 \x01(\x04\"\x8b\x01\n\nAttachOpen\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07primary\x18\x04 \x01(\x08\x12\x14\n\x0cwindow_bytes\x18\x05 \x01(\r\x12\x15\n\rcommand_level\x18\x06 \x01(\r\"\xd1\x01\n\x0e\x41ttachResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12+\n\x08snapshot\x18\x02 \x01(\x0b\x32\x17.rostra.v1.SnapshotPartH\x00\x12.\n\x07\x65ntries\x18\x03 \x01(\x0b\x32\x1b.rostra.v1.CommittedEntriesH\x00\x12\x34\n\x0fsnapshot_wanted\x18\x04 \x01(\x0b\x32\x19.rostra.v1.SnapshotWantedH\x00\x42\t\n\x07\x63ontent\"n\n\x0cSnapshotPart\x12+\n\x06header\x18\x01 \x01(\x0b\x32\x19.rostra.v1.SnapshotHeaderH\x00\x12)\n\x05\x63hunk\x18\x02 \x01(\x0b\x32\x18.rostra.v1.SnapshotChunkH\x00\x42\x06\n\x04part\"N\n\x10\x43ommittedEntries\x12$\n\x07\x65ntries\x18\x01 \x03(\x0b\x32\x13.rostra.v1.LogEntry\x12\x14\n\x0c\x63ommit_index\x18\x02 \x01(\x04\"\'\n\x0eSnapshotWanted\x12\x15\n\rminimum_index\x18\x01 \x01(\x04\"9\n\x16WatchLeadershipRequest\x12\x1f\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.Hello\"r\n\x17WatchLeadershipResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12+\n\nleadership\x18\x02 \x01(\x0b\x32\x15.rostra.v1.LeadershipH\x00\x42\x07\n\x05\x65vent\"\x9d\x01\n\nLeadership\x12\x0c\n\x04term\x18\x01 \x01(\x04\x12\x0e\n\x06leader\x18\x02 \x01(\t\x12\x16\n\x0eleader_address\x18\x03 \x01(\t\x12\x11\n\tis_leader\x18\x04 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x05 \x01(\x04\x12\x14\n\x0c\x63ommit_index\x18\x06 \x01(\x04\x12\x17\n\x0fneeds_no_leader\x18\x07 \x01(\x08\"6\n ConsensusServiceGetStatusRequest\x12\x12\n\nticket_for\x18\x01 \x01(\t\"\xe1\x02\n!ConsensusServiceGetStatusResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t\x12\x1d\n\x02id\x18\x02 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12\r\n\x05state\x18\x03 \x01(\t\x12)\n\nleadership\x18\x04 \x01(\x0b\x32\x15.rostra.v1.Leadership\x12\x46\n\x05stats\x18\x05 \x03(\x0b\x32\x37.rostra.v1.ConsensusServiceGetStatusResponse.StatsEntry\x12\x15\n\rcommand_level\x18\x06 \x01(\r\x12\x15\n\rticket_digest\x18\x07 \x01(\x0c\x12+\n\x08progress\x18\x11 \x01(\x0b\x32\x19.rostra.v1.ServerProgress\x1a,\n\nStatsEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t:\x02\x38\x01\"R\n\x0eServerProgress\x12\x11\n\thindrance\x18\x01 \x01(\t\x12\x17\n\x0flongest_wait_ms\x18\x02 \x01(\x04\x12\x14\n\x0c\x63\x61nnot_write\x18\x03 \x01(\x08\".\n\x17GetConfigurationRequest\x12\x13\n\x0b\x66rom_leader\x18\x01 \x01(\x08\"\xba\x01\n\x18GetConfigurationResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12/\n\rconfiguration\x18\x02 \x01(\x0b\x32\x18.rostra.v1.Configuration\x12!\n\x06leader\x18\x03 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12+\n\x08progress\x18\x04 \x03(\x0b\x32\x19.rostra.v1.MemberProgress\x12\x0e\n\x06\x65ngine\x18\x05 \x01(\t\"s\n\x0eMemberProgress\x12\x1d\n\x02id\x18\x01 \x01(\x0b\x32\x11.rostra.v1.PeerId\x12\x13\n\x0bmatch_index\x18\x02 \x01(\x04\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12\x14\n\x0c\x63\x61nnot_write\x18\x04 \x01(\x08\"\x82\x01\n\x13\x43hangeMemberRequest\x12-\n\x06\x61\x63tion\x18\x01 \x01(\x0e\x32\x1d.rostra.v1.MemberChangeAction\x12%\n\x06member\x18\x02 \x01(\x0b\x32\x15.rostra.v1.RaftMember\x12\x15\n\ronly_at_index\x18\x03 \x01(\x04\"%\n\x14\x43hangeMemberResponse\x12\r\n\x05index\x18\x01 \x01(\x04\",\n\x19TransferLeadershipRequest\x12\x0f\n\x07node_id\x18\x01 \x01(\t\",\n\x1aTransferLeadershipResponse\x12\x0e\n\x06leader\x18\x01 \x01(\t\":\n\x10\x42ootstrapRequest\x12&\n\x07members\x18\x01 \x03(\x0b\x32\x15.rostra.v1.RaftMember\"\'\n\x11\x42ootstrapResponse\x12\x12\n\ncluster_id\x18\x01 \x01(\t*\xa3\x01\n\x12MemberChangeAction\x12$\n MEMBER_CHANGE_ACTION_UNSPECIFIED\x10\x00\x12$\n MEMBER_CHANGE_ACTION_ADD_LEARNER\x10\x01\x12 \n\x1cMEMBER_CHANGE_ACTION_PROMOTE\x10\x02\x12\x1f\n\x1bMEMBER_CHANGE_ACTION_REMOVE\x10\x03\x32\xd5\x06\n\x10\x43onsensusService\x12\x44\n\x07Propose\x12\x19.rostra.v1.ProposeRequest\x1a\x1a.rostra.v1.ProposeResponse(\x01\x30\x01\x12J\n\tReadIndex\x12\x1b.rostra.v1.ReadIndexRequest\x1a\x1c.rostra.v1.ReadIndexResponse(\x01\x30\x01\x12O\n\x0cGetReadIndex\x12\x1e.rostra.v1.GetReadIndexRequest\x1a\x1f.rostra.v1.GetReadIndexResponse\x12\x41\n\x06\x41ttach\x12\x18.rostra.v1.AttachRequest\x1a\x19.rostra.v1.AttachResponse(\x01\x30\x01\x12Z\n\x0fWatchLeadership\x12!.rostra.v1.WatchLeadershipRequest\x1a\".rostra.v1.WatchLeadershipResponse0\x01\x12\x66\n\tGetStatus\x12+.rostra.v1.ConsensusServiceGetStatusRequest\x1a,.rostra.v1.ConsensusServiceGetStatusResponse\x12[\n\x10GetConfiguration\x12\".rostra.v1.GetConfigurationRequest\x1a#.rostra.v1.GetConfigurationResponse\x12O\n\x0c\x43hangeMember\x12\x1e.rostra.v1.ChangeMemberRequest\x1a\x1f.rostra.v1.ChangeMemberResponse\x12\x61\n\x12TransferLeadership\x12$.rostra.v1.TransferLeadershipRequest\x1a%.rostra.v1.TransferLeadershipResponse\x12\x46\n\tBootstrap\x12\x1b.rostra.v1.BootstrapRequest\x1a\x1c.rostra.v1.BootstrapResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -25,8 +25,8 @@ if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._loaded_options = None
   _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._serialized_options = b'8\001'
-  _globals['_MEMBERCHANGEACTION']._serialized_start=3373
-  _globals['_MEMBERCHANGEACTION']._serialized_end=3536
+  _globals['_MEMBERCHANGEACTION']._serialized_start=3598
+  _globals['_MEMBERCHANGEACTION']._serialized_end=3761
   _globals['_PROPOSEREQUEST']._serialized_start=86
   _globals['_PROPOSEREQUEST']._serialized_end=191
   _globals['_PROPOSALBATCH']._serialized_start=193
@@ -52,47 +52,51 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETREADINDEXRESPONSE']._serialized_start=1152
   _globals['_GETREADINDEXRESPONSE']._serialized_end=1189
   _globals['_ATTACHREQUEST']._serialized_start=1192
-  _globals['_ATTACHREQUEST']._serialized_end=1362
-  _globals['_ATTACHOPEN']._serialized_start=1365
-  _globals['_ATTACHOPEN']._serialized_end=1504
-  _globals['_ATTACHRESPONSE']._serialized_start=1507
-  _globals['_ATTACHRESPONSE']._serialized_end=1716
-  _globals['_SNAPSHOTPART']._serialized_start=1718
-  _globals['_SNAPSHOTPART']._serialized_end=1828
-  _globals['_COMMITTEDENTRIES']._serialized_start=1830
-  _globals['_COMMITTEDENTRIES']._serialized_end=1908
-  _globals['_SNAPSHOTWANTED']._serialized_start=1910
-  _globals['_SNAPSHOTWANTED']._serialized_end=1949
-  _globals['_WATCHLEADERSHIPREQUEST']._serialized_start=1951
-  _globals['_WATCHLEADERSHIPREQUEST']._serialized_end=2008
-  _globals['_WATCHLEADERSHIPRESPONSE']._serialized_start=2010
-  _globals['_WATCHLEADERSHIPRESPONSE']._serialized_end=2124
-  _globals['_LEADERSHIP']._serialized_start=2127
-  _globals['_LEADERSHIP']._serialized_end=2284
-  _globals['_CONSENSUSSERVICEGETSTATUSREQUEST']._serialized_start=2286
-  _globals['_CONSENSUSSERVICEGETSTATUSREQUEST']._serialized_end=2340
-  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE']._serialized_start=2343
-  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE']._serialized_end=2651
-  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._serialized_start=2607
-  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._serialized_end=2651
-  _globals['_GETCONFIGURATIONREQUEST']._serialized_start=2653
-  _globals['_GETCONFIGURATIONREQUEST']._serialized_end=2699
-  _globals['_GETCONFIGURATIONRESPONSE']._serialized_start=2702
-  _globals['_GETCONFIGURATIONRESPONSE']._serialized_end=2888
-  _globals['_MEMBERPROGRESS']._serialized_start=2890
-  _globals['_MEMBERPROGRESS']._serialized_end=3005
-  _globals['_CHANGEMEMBERREQUEST']._serialized_start=3008
-  _globals['_CHANGEMEMBERREQUEST']._serialized_end=3138
-  _globals['_CHANGEMEMBERRESPONSE']._serialized_start=3140
-  _globals['_CHANGEMEMBERRESPONSE']._serialized_end=3177
-  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_start=3179
-  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_end=3223
-  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_start=3225
-  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_end=3269
-  _globals['_BOOTSTRAPREQUEST']._serialized_start=3271
-  _globals['_BOOTSTRAPREQUEST']._serialized_end=3329
-  _globals['_BOOTSTRAPRESPONSE']._serialized_start=3331
-  _globals['_BOOTSTRAPRESPONSE']._serialized_end=3370
-  _globals['_CONSENSUSSERVICE']._serialized_start=3539
-  _globals['_CONSENSUSSERVICE']._serialized_end=4392
+  _globals['_ATTACHREQUEST']._serialized_end=1395
+  _globals['_PULSE']._serialized_start=1397
+  _globals['_PULSE']._serialized_end=1458
+  _globals['_ATTACHOPEN']._serialized_start=1461
+  _globals['_ATTACHOPEN']._serialized_end=1600
+  _globals['_ATTACHRESPONSE']._serialized_start=1603
+  _globals['_ATTACHRESPONSE']._serialized_end=1812
+  _globals['_SNAPSHOTPART']._serialized_start=1814
+  _globals['_SNAPSHOTPART']._serialized_end=1924
+  _globals['_COMMITTEDENTRIES']._serialized_start=1926
+  _globals['_COMMITTEDENTRIES']._serialized_end=2004
+  _globals['_SNAPSHOTWANTED']._serialized_start=2006
+  _globals['_SNAPSHOTWANTED']._serialized_end=2045
+  _globals['_WATCHLEADERSHIPREQUEST']._serialized_start=2047
+  _globals['_WATCHLEADERSHIPREQUEST']._serialized_end=2104
+  _globals['_WATCHLEADERSHIPRESPONSE']._serialized_start=2106
+  _globals['_WATCHLEADERSHIPRESPONSE']._serialized_end=2220
+  _globals['_LEADERSHIP']._serialized_start=2223
+  _globals['_LEADERSHIP']._serialized_end=2380
+  _globals['_CONSENSUSSERVICEGETSTATUSREQUEST']._serialized_start=2382
+  _globals['_CONSENSUSSERVICEGETSTATUSREQUEST']._serialized_end=2436
+  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE']._serialized_start=2439
+  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE']._serialized_end=2792
+  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._serialized_start=2748
+  _globals['_CONSENSUSSERVICEGETSTATUSRESPONSE_STATSENTRY']._serialized_end=2792
+  _globals['_SERVERPROGRESS']._serialized_start=2794
+  _globals['_SERVERPROGRESS']._serialized_end=2876
+  _globals['_GETCONFIGURATIONREQUEST']._serialized_start=2878
+  _globals['_GETCONFIGURATIONREQUEST']._serialized_end=2924
+  _globals['_GETCONFIGURATIONRESPONSE']._serialized_start=2927
+  _globals['_GETCONFIGURATIONRESPONSE']._serialized_end=3113
+  _globals['_MEMBERPROGRESS']._serialized_start=3115
+  _globals['_MEMBERPROGRESS']._serialized_end=3230
+  _globals['_CHANGEMEMBERREQUEST']._serialized_start=3233
+  _globals['_CHANGEMEMBERREQUEST']._serialized_end=3363
+  _globals['_CHANGEMEMBERRESPONSE']._serialized_start=3365
+  _globals['_CHANGEMEMBERRESPONSE']._serialized_end=3402
+  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_start=3404
+  _globals['_TRANSFERLEADERSHIPREQUEST']._serialized_end=3448
+  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_start=3450
+  _globals['_TRANSFERLEADERSHIPRESPONSE']._serialized_end=3494
+  _globals['_BOOTSTRAPREQUEST']._serialized_start=3496
+  _globals['_BOOTSTRAPREQUEST']._serialized_end=3554
+  _globals['_BOOTSTRAPRESPONSE']._serialized_start=3556
+  _globals['_BOOTSTRAPRESPONSE']._serialized_end=3595
+  _globals['_CONSENSUSSERVICE']._serialized_start=3764
+  _globals['_CONSENSUSSERVICE']._serialized_end=4617
 # @@protoc_insertion_point(module_scope)

@@ -431,6 +431,7 @@ class AttachRequest(_message.Message):
     OPEN_FIELD_NUMBER: _builtins.int
     APPLIED_INDEX_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
+    PULSE_FIELD_NUMBER: _builtins.int
     applied_index: _builtins.int
     """The log is applied up to this index. This is also the flow control: at most window_bytes of entries are sent beyond it."""
     @_builtins.property
@@ -445,6 +446,10 @@ class AttachRequest(_message.Message):
     def snapshot(self) -> Global___SnapshotPart:
         """A piece of a requested snapshot."""
 
+    @_builtins.property
+    def pulse(self) -> Global___Pulse:
+        """Beside applied_index. A primary that has sent one must send one each second, or it counts as hanging."""
+
     def __init__(
         self,
         *,
@@ -452,16 +457,43 @@ class AttachRequest(_message.Message):
         open: Global___AttachOpen | None = ...,
         applied_index: _builtins.int = ...,
         snapshot: Global___SnapshotPart | None = ...,
+        pulse: Global___Pulse | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "content", b"content", "hello", b"hello", "open", b"open", "snapshot", b"snapshot"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "content", b"content", "hello", b"hello", "open", b"open", "pulse", b"pulse", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "content", b"content", "hello", b"hello", "open", b"open", "snapshot", b"snapshot"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "content", b"content", "hello", b"hello", "open", b"open", "pulse", b"pulse", "snapshot", b"snapshot"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "open", "applied_index", "snapshot"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___AttachRequest: _TypeAlias = AttachRequest  # noqa: Y015
+
+@_typing.final
+class Pulse(_message.Message):
+    """Pulse shows that the state machine runs, also while the log is idle."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LACKS_GOSSIP_FIELD_NUMBER: _builtins.int
+    ADVISED_SNAPSHOT_INDEX_FIELD_NUMBER: _builtins.int
+    lacks_gossip: _builtins.bool
+    """Its gossip does not answer, so as the leader's catalog it would miss members that fail or join."""
+    advised_snapshot_index: _builtins.int
+    """A snapshot up to this index would spare each start much work, such as the parts of a restore that was given up; 0: no advice."""
+    def __init__(
+        self,
+        *,
+        lacks_gossip: _builtins.bool = ...,
+        advised_snapshot_index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["advised_snapshot_index", b"advised_snapshot_index", "lacks_gossip", b"lacks_gossip"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Pulse: _TypeAlias = Pulse  # noqa: Y015
 
 @_typing.final
 class AttachOpen(_message.Message):
@@ -792,6 +824,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     STATS_FIELD_NUMBER: _builtins.int
     COMMAND_LEVEL_FIELD_NUMBER: _builtins.int
     TICKET_DIGEST_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Cluster ID; empty before bootstrap."""
     state: _builtins.str
@@ -814,6 +847,10 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     def stats(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Numbers under Consul's names (commit_index, last_log_index, num_peers, …), as in "rostra info"."""
 
+    @_builtins.property
+    def progress(self) -> Global___ServerProgress:
+        """Whether this server gets its work done. Absent: a server before version 0.4."""
+
     def __init__(
         self,
         *,
@@ -824,14 +861,45 @@ class ConsensusServiceGetStatusResponse(_message.Message):
         stats: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         command_level: _builtins.int = ...,
         ticket_digest: _builtins.bytes = ...,
+        progress: Global___ServerProgress | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "leadership", b"leadership"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "leadership", b"leadership", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "id", b"id", "leadership", b"leadership", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "id", b"id", "leadership", b"leadership", "progress", b"progress", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsensusServiceGetStatusResponse: _TypeAlias = ConsensusServiceGetStatusResponse  # noqa: Y015
+
+@_typing.final
+class ServerProgress(_message.Message):
+    """ServerProgress says whether a server is fit to lead."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HINDRANCE_FIELD_NUMBER: _builtins.int
+    LONGEST_WAIT_MS_FIELD_NUMBER: _builtins.int
+    CANNOT_WRITE_FIELD_NUMBER: _builtins.int
+    hindrance: _builtins.str
+    """Why it is not, in words; empty if it is."""
+    longest_wait_ms: _builtins.int
+    """The longest time for which its disk or its catalog did not advance, during the last seconds."""
+    cannot_write: _builtins.bool
+    """Whether it can store neither entries nor votes."""
+    def __init__(
+        self,
+        *,
+        hindrance: _builtins.str = ...,
+        longest_wait_ms: _builtins.int = ...,
+        cannot_write: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_write", b"cannot_write", "hindrance", b"hindrance", "longest_wait_ms", b"longest_wait_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServerProgress: _TypeAlias = ServerProgress  # noqa: Y015
 
 @_typing.final
 class GetConfigurationRequest(_message.Message):

@@ -22,7 +22,6 @@ from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
-from rostra.catalog.cluster.succession import Succession
 from rostra.catalog.console.servicer import ConsoleServicer
 from rostra.catalog.discovery.maintenance_servicer import MaintenanceServicer
 from rostra.catalog.discovery.registration_servicer import RegistrationServicer
@@ -150,6 +149,7 @@ class CatalogRole:
             on_applied=lambda request_id, outcome: self.writes.applied(request_id, outcome),
             on_replaced=self._replaced,
             rng=rng,
+            has_gossip=lambda: self.members.is_current,
         )
         self.leadership = LeadershipWatch(consensus, time.monotonic, rng)
         patience_s = self.leadership.patience_s
@@ -171,7 +171,6 @@ class CatalogRole:
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
-        self.succession = Succession(identity, self._consensus, self.members, self.leadership, self._connect)
         self.leader_loop = LeaderLoop(
             identity=identity,
             members=self.members,
@@ -303,7 +302,6 @@ class CatalogRole:
                 if not self._settings.observer:
                     tasks.create_task(self.members.run(), name="catalog: members")
                     tasks.create_task(self.missing_nodes.run(), name="catalog: missing nodes")
-                    tasks.create_task(self.succession.run(), name="catalog: succession")
                     tasks.create_task(self.leader_loop.run(), name="catalog: leader loop")
                     tasks.create_task(self.autopilot.run(), name="catalog: autopilot")
                     tasks.create_task(self.session_expiry.run(), name="catalog: sessions")

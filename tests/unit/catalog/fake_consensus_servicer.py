@@ -44,6 +44,7 @@ class FakeConsensus(Partial):
         self.rounds: list[pb.ReadRound] = []
         self.attachments: list[pb.AttachOpen] = []
         self.applied = 0
+        self.lacks_gossip: bool | None = None
         self.handed_over: bytes | None = None
         self.entries_per_message = 10
         self._round_answers: list[Callable[[], None]] = []
@@ -135,6 +136,8 @@ class FakeConsensus(Partial):
         async for request in requests:
             if request.WhichOneof("content") == "applied_index":
                 self.applied = request.applied_index
+                if request.HasField("pulse"):
+                    self.lacks_gossip = request.pulse.lacks_gossip
             else:
                 chunk = request.snapshot.chunk
                 assert zlib.crc32(chunk.data) == chunk.crc32

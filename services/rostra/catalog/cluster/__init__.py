@@ -4,6 +4,5 @@
 ``reconcile``         compares members with the catalog; returns the commands that are missing; pure
 ``leader_loop``       proposes these commands while this server leads
 ``missing_nodes``     has gossip look for the nodes that it does not show alive; ``absences`` says when they count as failed, pure
-``succession``        hands over the leadership while gossip does not answer
 ``autopilot``         keeps the Raft members equal to the servers in gossip; with ``server_health``
 """

@@ -8,6 +8,7 @@ nothing.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -16,11 +17,13 @@ from rostra.catalog import metrics
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.missing_nodes import MissingNodes
 from rostra.catalog.cluster.reconcile import Reconciliation, reconcile, reconcile_missing, too_many_removals
+from rostra.catalog.core.restore import PATIENCE_NS
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.common.model.authors import LEADER
+from rostra.common.model.catalog import RestorePart
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member
@@ -68,6 +71,8 @@ class LeaderLoop:
         self._writes = writes
         self._reconcile_s = reconcile_s
         self._changed = asyncio.Event()
+        self._awaited_part: tuple[bytes, int] | None = None
+        self._awaited_since = 0.0
         self.refused: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -93,12 +98,26 @@ class LeaderLoop:
             log.info("New leader elected: %s", self._identity.name, extra={"term": term})
             while True:
                 await self._reconcile(term, None)
+                await self._end_dead_restore(term)
                 await self._follow_changes(term)
         except _LostLeadership:
             log.info("cluster leadership lost", extra={"term": term})
         except RostraError as error:
             log.debug("work of the leader interrupted", extra={"term": term, "reason": str(error)})
             await asyncio.sleep(TRY_AGAIN_S)
+
+    async def _end_dead_restore(self, term: int) -> None:
+        """A restore whose next part is overdue ends with the next entry of the log. Writes one, so that an idle cluster frees the memory
+        too. A part out of order ends a restore in every version."""
+        staging, now = self._driver.state.staging, asyncio.get_running_loop().time()
+        awaited = None if staging is None else (staging.restore_id, staging.next_number)
+        if awaited != self._awaited_part:
+            self._awaited_part, self._awaited_since = awaited, now
+        elif staging is not None and now - self._awaited_since >= PATIENCE_NS / 1e9:
+            log.warning("a restore does not continue: dropping its parts", extra={"parts": staging.next_number})
+            with contextlib.suppress(Conflict):
+                part = RestorePart(staging.restore_id, staging.next_number + 1, b"", last=False)
+                await self._writes.write(part, only_in_term=term, author=LEADER)
 
     async def _follow_changes(self, term: int) -> None:
         """Compares each changed member at once. Returns when everything is due to be compared again."""

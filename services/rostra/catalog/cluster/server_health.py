@@ -14,6 +14,7 @@ from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import down_roles
+from rostra.common.model.troubles import troubles_in
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 
 UNKNOWN: Final = "none"
@@ -107,7 +108,11 @@ def _against_gossip(server: Member | None, seen: Observation) -> str:
         return "the leader's gossip does not answer"
     if server is None:
         return "gossip does not know it"
-    return _IN_GOSSIP[server.status] or ("its catalog does not run" if "catalog" in down_roles(server.tags) else "")
+    if reason := _IN_GOSSIP[server.status]:
+        return reason
+    if "catalog" in down_roles(server.tags):
+        return "its catalog does not run"
+    return "it does not store or apply entries" if any(each.kind == "not_applying" for each in troubles_in(server.tags)) else ""
 
 
 def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen: Observation, settings: AutopilotConfiguration) -> str:

@@ -24,6 +24,7 @@ from rostra.catalog.driver.handover import Handover
 from rostra.catalog.driver.publications import Publications
 from rostra.catalog.driver.replaced_log import is_log_replaced
 from rostra.common.model.authors import UNKNOWN, Author, author_from_proto
+from rostra.common.model.catalog import RestorePart
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
 from rostra.common.role_clients.consensus import (
@@ -63,7 +64,8 @@ class CatalogDriver:
 
     ``command_of`` returns the request ID and command for an entry's bytes if this catalog proposed them, so that they need no decoding.
     ``on_applied`` is called with the request ID and outcome of each command, after its changes are published. ``on_replaced`` is
-    called after the whole state was replaced; its argument says whether the new state is of another cluster."""
+    called after the whole state was replaced; its argument says whether the new state is of another cluster. ``has_gossip``: whether
+    this catalog could follow the members as the leader."""
 
     def __init__(
         self,
@@ -74,6 +76,7 @@ class CatalogDriver:
         on_applied: Callable[[bytes, CommandOutcome], None],
         on_replaced: Callable[[bool], None],
         rng: random.Random,
+        has_gossip: Callable[[], bool] = lambda: True,
     ) -> None:
         self.state = CatalogState()
         self._discarded = Discarded()
@@ -88,11 +91,15 @@ class CatalogDriver:
         self._on_applied = on_applied
         self._on_replaced = on_replaced
         self._rng = rng
+        self._has_gossip = has_gossip
         self._loader: Loader | None = None
         self._loading: SnapshotStart | None = None
         self._loading_since = 0.0
         self._outcomes: list[tuple[bytes, CommandOutcome]] = []
         self._applied_entries = 0
+        self._has_unused_parts = False
+        """Whether a start would load parts of a restore that has not replaced the state."""
+        self._parts_dropped_at = 0
 
     def is_caught_up(self, commit_index: int | None) -> bool:
         """Whether the state has caught up with the log at least once. ``commit_index`` is the last one reported by consensus."""
@@ -141,11 +148,18 @@ class CatalogDriver:
             metrics.ATTACHED.set(1)
             backoff.reset()
             log.info("attached to consensus", extra={"cluster": self.cluster_id, "applied_index": state.applied_index})
-            handover = Handover(stream, lambda: self.state, self.cluster_id)
+            handover = Handover(stream, lambda: self.state, self.cluster_id, self._has_gossip, self._advised_snapshot_index)
             self._loader = None
             if self._consensus.near_log is not None:
                 self._consensus.near_log.deliver_by(lambda entries: self._take(entries, handover))
-            await run_until_first_ends(receive=self._receive(stream, handover), hand_over=handover.run())
+            await run_until_first_ends(receive=self._receive(stream, handover), hand_over=handover.run(), pulse=handover.beat())
+
+    def _advised_snapshot_index(self) -> int:
+        """An index after the end of the last restore that was given up. Each start loads its parts until a snapshot covers them. They are
+        compressed, so the size of the log may not call for one."""
+        if self._has_unused_parts and self.state.staging is None:
+            self._has_unused_parts, self._parts_dropped_at = False, self.state.applied_index
+        return self._parts_dropped_at
 
     async def _receive(self, stream: AttachStream, handover: Handover) -> None:
         while True:
@@ -226,6 +240,8 @@ class CatalogDriver:
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
         else:
             applied = self.state.apply(entry.index, entry.term, entry.time_ns, command, request_id, author)
+        if isinstance(command, RestorePart):
+            self._has_unused_parts = not applied.replaced
         if applied.replaced:
             self._restored()
         else:
@@ -261,6 +277,7 @@ class CatalogDriver:
     def _replace(self, state: CatalogState, *, another_cluster: bool) -> None:
         self._discarded.add([self.state.store.keys.detach()])
         self.state = state
+        self._has_unused_parts, self._parts_dropped_at = state.staging is not None, 0
         self.publications.reload(state)
         self.applied.restart(state.applied_index)
         metrics.APPLIED_INDEX.set(state.applied_index)

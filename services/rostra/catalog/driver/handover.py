@@ -1,6 +1,6 @@
-"""Sends consensus the applied index, and a snapshot when consensus asks for one.
+"""Sends consensus the applied index, a pulse each second, and a snapshot when consensus asks for one.
 
-One task does both, so that the stream has one sender. A snapshot is captured at once, then encoded in small steps while entries are
+One task does all of it, so that the stream has one sender. A snapshot is captured at once, then encoded in small steps while entries are
 applied. Reports of the applied index are sent between the chunks, because they are also the flow control for entries.
 """
 
@@ -23,12 +23,24 @@ NOT_WANTED: Final = -1
 REPORT_PAUSE_S: Final = 0.01
 """Pause between reports. If entries arrive one by one, a report for each would cost half as much as applying it. The window of the
 attachment limits the entries in flight during the pause."""
+PULSE_S: Final = 1.0
 
 
 class Handover:
-    """The sender of one attachment. ``state`` returns the current state. Only the newest applied index is sent."""
+    """The sender of one attachment. ``state`` returns the current state. Only the newest applied index is sent. ``has_gossip`` and
+    ``advised_snapshot_index`` are for the pulse."""
 
-    def __init__(self, stream: AttachStream, state: Callable[[], CatalogState], cluster_id: str) -> None:
+    def __init__(
+        self,
+        stream: AttachStream,
+        state: Callable[[], CatalogState],
+        cluster_id: str,
+        has_gossip: Callable[[], bool],
+        advised_snapshot_index: Callable[[], int],
+    ) -> None:
+        self._advised_snapshot_index = advised_snapshot_index
+        self._has_gossip = has_gossip
+        self._is_pulse_due = False
         self._stream = stream
         self._state = state
         self._cluster_id = cluster_id
@@ -45,6 +57,13 @@ class Handover:
         self._wanted = minimum_index
         self._changed.set()
 
+    async def beat(self) -> None:
+        """Runs until cancelled: has ``run`` send the pulses."""
+        while True:
+            self._is_pulse_due = True
+            self._changed.set()
+            await asyncio.sleep(PULSE_S)
+
     async def run(self) -> None:
         """Runs until the stream ends."""
         while True:
@@ -58,7 +77,10 @@ class Handover:
 
     async def _send_report(self) -> None:
         index = self._state().applied_index
-        if index != self._reported:
+        if self._is_pulse_due:
+            self._is_pulse_due, self._reported = False, index
+            await self._stream.send_pulse(index, lacks_gossip=not self._has_gossip(), advised_snapshot_index=self._advised_snapshot_index())
+        elif index != self._reported:
             self._reported = index
             await self._stream.report_applied(index)
 

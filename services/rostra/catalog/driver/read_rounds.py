@@ -23,8 +23,13 @@ from rostra.errors import NoLeader, NotServed, RostraError
 ASK_AGAIN_S: Final = 0.02
 """Pause after a failed round."""
 LOOK_S: Final = 0.5
-"""While reads wait, consensus is asked at this interval whether its disk is full."""
+"""While reads wait, consensus is asked at this interval whether its disk is full or hangs."""
 NO_CONSENSUS: Final = "the catalog cannot reach the consensus role of its server"
+DISK_PROBLEMS: Final = {
+    "disk_full": "the disk of the server is full",
+    "disk_hangs": "the disk of the server does not complete a write to the log",
+}
+"""By the key that consensus then has in its ``stats``."""
 
 _ROUNDS: Final = (Consistency.DEFAULT, Consistency.CONSISTENT)
 
@@ -62,7 +67,7 @@ class ReadRounds:
         self._last_number = 0
         self._read_index = 0
         self._is_cut_off = False
-        self._is_disk_full = False
+        self._disk_problem = ""
         self._look_at_disk = asyncio.Event()
 
     async def wait_until_fresh(self, consistency: Consistency, timeout_s: float | None = None, read_index: int | None = None) -> int:
@@ -95,8 +100,8 @@ class ReadRounds:
         """Why reads wait, if the cause is in this server; else empty."""
         if self._is_cut_off:
             return NO_CONSENSUS
-        if self._is_disk_full:
-            return "the disk of the server is full"
+        if self._disk_problem:
+            return self._disk_problem
         if self._knows_leader() and (self._applied.index < self._read_index or self._applied.is_in_doubt):
             return f"the server is still catching up with the leader: it has applied {self._applied.index} of {self._read_index} entries"
         return ""
@@ -135,12 +140,13 @@ class ReadRounds:
 
     async def _watch_disk(self) -> None:
         while True:
-            if not self._is_disk_full:
+            if not self._disk_problem:
                 await self._look_at_disk.wait()
             await asyncio.sleep(LOOK_S)
             self._look_at_disk.clear()
             with contextlib.suppress(RostraError):
-                self._is_disk_full = "disk_full" in (await self._consensus.get_status(LOOK_S)).stats
+                stats = (await self._consensus.get_status(LOOK_S)).stats
+                self._disk_problem = next((text for key, text in DISK_PROBLEMS.items() if key in stats), "")
 
     async def _round(self, consistency: Consistency) -> int:
         future: asyncio.Future[int] = asyncio.get_running_loop().create_future()

@@ -35,6 +35,7 @@ from rostra.consensus.service import report
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import HEARTBEAT_DELAY, RAFT, Elections, count_event, observe_step
 from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.stalls import LOG_WRITE
 from rostra.consensus.service.view import Leadership, View
 from rostra.consensus.service.watch import Watched
 from rostra.consensus.storage.snapshots import SnapshotStore
@@ -91,6 +92,7 @@ class Consensus:
         self._stopped = False
 
         self._inbox: list[Message] = []
+        self.writes_begun = 0
         self._completed = 0
         self._full: StorageFull | None = None
         self._proposer = Proposer(self.core, self._limits)
@@ -257,6 +259,7 @@ class Consensus:
         self.state_machines.wake()
 
     def _write(self, write: Write, now: float) -> None:
+        self.writes_begun = write.number
         if self._thread is not None:
             self._thread.submit(write)
         else:
@@ -349,6 +352,9 @@ class Consensus:
             raise NotReady("this server is stopping")
         if self._full is not None:
             raise Busy(str(self._full), retry_after_s=1.0)
+        stalls = self.state_machines.stalls
+        if stalls.stalled is LOG_WRITE and stalls.stalled_s > HOLD_S:  # this server would not apply the write in time
+            raise Busy(LOG_WRITE.text, retry_after_s=1.0)
 
     async def _forward(
         self, commands: Sequence[bytes], only_in_term: int, level: int, forwarded_by: str, timeout_s: float
@@ -542,7 +548,12 @@ class Consensus:
 
     def stats(self) -> dict[str, str]:
         """The ``raft`` block of ``rostra info``."""
-        return report.stats_of(self.core, self.applied_index, self._clock()) | ({} if self._full is None else {"disk_full": "true"})
+        stats = report.stats_of(self.core, self.applied_index, self._clock())
+        if self._full is not None:
+            stats["disk_full"] = "true"
+        if self.state_machines.stalls.stalled is LOG_WRITE:
+            stats["disk_hangs"] = "true"
+        return stats
 
     def spawn(self, work: Coroutine[object, object, None], name: str) -> None:
         """Runs ``work`` in a task that ends with ``run``."""

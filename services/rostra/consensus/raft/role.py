@@ -7,6 +7,7 @@ import logging
 import math
 import random
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -27,12 +28,13 @@ from rostra.consensus.raft.servicer import RaftServicer
 from rostra.consensus.service.metrics import RAFT, Replication
 from rostra.consensus.service.proposals import CheckCommand, accept_any
 from rostra.consensus.service.servicer import ConsensusServicer
-from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck
+from rostra.consensus.service.succession import Succession
+from rostra.consensus.storage.check import SNAPSHOTS, StoreCheck, refusal
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.later_start import begin_at
 from rostra.consensus.storage.recovery import FILE, recover_from_file
 from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots, SnapshotStore
-from rostra.consensus.storage.storage import MemoryStore, Store
+from rostra.consensus.storage.storage import MemoryStore, StorageDamaged, Store
 from rostra.errors import Conflict
 
 log = logging.getLogger("rostra.consensus")
@@ -111,6 +113,8 @@ class ConsensusRole:
             servers=self._servers,
             rng=rng,
         )
+        hand_over = partial(self.consensus.transfer_leadership, timeout_s=2 * settings.timing.election_timeout_s)
+        self._succession = Succession(self.consensus, self._peers.ask_status_of, hand_over, elects=True)
         membership = RaftMembership(self.consensus, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
         self.raft_servicer = RaftServicer(self.consensus, identity, promises, settings.check_command)
@@ -132,6 +136,7 @@ class ConsensusRole:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._report_leaders(), name="consensus: report leaders")
                 group.create_task(self._watch_contact(), name="consensus: contact with a quorum")
+                group.create_task(self._succession.run(), name="consensus: progress")
                 group.create_task(self._peers.run(), name="consensus: peers")
                 group.create_task(self._servers.run(), name="consensus: servers")
                 group.create_task(self._watch_for_duplicate_id(), name="consensus: other processes of this node")
@@ -198,7 +203,10 @@ class ConsensusRole:
 def _open(folder: Path | None, node_id: str) -> tuple[Store, SnapshotStore]:
     if folder is None:
         return MemoryStore(), MemorySnapshots()
-    store, snapshots = DiskStore(folder), FileSnapshots(folder / SNAPSHOTS)
+    try:
+        store, snapshots = DiskStore(folder), FileSnapshots(folder / SNAPSHOTS)
+    except StorageDamaged as error:
+        raise refusal(folder, str(error)) from None
     for place in (folder.parent / "raft" / FILE, folder / FILE):  # the first is where Consul has it
         recover_from_file(place, store, snapshots, node_id)
     return store, snapshots

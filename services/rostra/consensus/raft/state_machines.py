@@ -1,7 +1,7 @@
-"""The state machines that are attached to Raft's log: their snapshots, and what a leader owes them.
+"""The state machines that are attached to Raft's log: their snapshots, and the size of the log.
 
-The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long or large, makes
-room when the disk is nearly full, and looks for another leader when this one has no state machine or no room on its disk.
+The driver calls ``do_duties`` in each turn. It asks the primary state machine for a snapshot when the log has grown long or large, and
+makes room when the disk is nearly full.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ from typing import Final, Protocol
 from rostra.consensus.core import retention
 from rostra.consensus.core.messages import Message, SnapshotInstalled
 from rostra.consensus.core.model import PeerId, SnapshotMeta
-from rostra.consensus.core.raft import Core, Role
+from rostra.consensus.core.raft import Core
 from rostra.consensus.peers.transport import Transport
+from rostra.consensus.service import stalls
 from rostra.consensus.service.attachment import Attachment
 from rostra.consensus.service.attachments import Attachments
 from rostra.consensus.service.limits import Limits
@@ -38,6 +39,8 @@ class Driver(Protocol):
     """The part of the driver that is needed here."""
 
     core: Core
+    writes_begun: int
+    """The number of the last write that was given to the store."""
 
     def wake(self) -> None:
         """Starts another turn."""
@@ -58,7 +61,7 @@ class StateMachines(Attachments):
     def __init__(
         self, driver: Driver, transport: Transport, store: Store, snapshots: SnapshotStore, limits: Limits, clock: Callable[[], float]
     ) -> None:
-        super().__init__(driver.core)
+        super().__init__(driver.core, limits.primary_grace_s)
         self.core = driver.core
         self._driver = driver
         self._transport = transport
@@ -66,7 +69,6 @@ class StateMachines(Attachments):
         self._snapshots = SnapshotFiles(snapshots)
         self._limits = limits
         self._clock = clock
-        self._primary_missing_since = -math.inf
         self._next_check_at = 0.0
         self._snapshot_wanted_at: float | None = None
         self._is_saving = False
@@ -86,58 +88,56 @@ class StateMachines(Attachments):
         self._snapshots.close()
 
     def detached(self, attachment: Attachment) -> None:
-        """An attachment has ended. Without a primary, a leader hands over after ``primary_grace_s``."""
-        was_primary = self._primary is attachment
+        """An attachment has ended."""
+        if self._primary is attachment:
+            self._snapshot_wanted_at = None
         super().detached(attachment)
-        if was_primary:
-            self._primary_missing_since, self._snapshot_wanted_at = self._clock(), None
+
+    # -- progress ----------------------------------------------------------------------------------------------------
+
+    def look(self, now: float) -> None:
+        """As ``Attachments.look``. A stalled server leaves the next election to the others."""
+        super().look(now)
+        core = self.core
+        holds_back_s = core.timing.heartbeat_timeout_s if self.stalls.stalled is not None and len(core.configuration.voters) > 1 else 0.0
+        if holds_back_s != core.holds_back_s:
+            core.holds_back_s = holds_back_s
             self._driver.wake()
 
-    # -- duties of a leader ------------------------------------------------------------------------------------------
+    def _awaited(self) -> stalls.Awaited:
+        found: dict[stalls.Part, object] = {}
+        if self.core.cannot_write:
+            found[stalls.FULL_DISK] = None
+        elif self._driver.writes_begun > self.core.writes_completed:
+            found[stalls.LOG_WRITE] = self.core.writes_completed
+        if (operation := self._snapshots.running) is not None:
+            found[stalls.SNAPSHOT_FILE] = operation
+        return {**found, **super()._awaited()}
+
+    # -- duties ------------------------------------------------------------------------------------------------------
 
     @property
     def deadline(self) -> float:
         """When ``do_duties`` has something to do next."""
-        if self._primary is not None:
-            return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
-        if self.core.role is not Role.LEADER or len(self.core.configuration.voters) < 2:
+        if self._primary is None:
             return math.inf
-        return max(self._primary_missing_since + self._limits.primary_grace_s, self._next_check_at)
+        return self._next_check_at if self._paused_until is None else min(self._next_check_at, self._paused_until)
 
     def check_now(self) -> None:
         """Has the next ``do_duties`` check everything, whenever the next check was due."""
         self._next_check_at, self._room_made_after = 0.0, None
 
     def do_duties(self, now: float) -> None:
-        """Asks for a snapshot if the log has grown long or large. Hands over leadership if the disk is full, or if no primary is
-        attached."""
+        """Asks for a snapshot if the log has grown long or large, or if the primary advises one."""
         core = self.core
-        if core.role is not Role.LEADER:
-            self._primary_missing_since = now
         self._limit_log(now)
-        if now < self._next_check_at:
-            return
-        if core.cannot_write and self._hand_over("disk full: handing over leadership", now):
-            return
-        if self._primary is not None:
+        if now >= self._next_check_at and self._primary is not None:
             self._next_check_at = now + (RETRY_S if core.cannot_write else self._limits.snapshot_interval_s)
             taken = 0 if core.snapshot is None else core.snapshot.index
-            if self._primary.applied_index - taken >= self._limits.snapshot_threshold and self._may_ask():
+            is_due = self._primary.applied_index - taken >= self._limits.snapshot_threshold or self._primary.advised_snapshot_index > taken
+            if is_due and self._may_ask():
                 self._primary.want_snapshot(self._primary.applied_index)
                 self._snapshot_wanted_at = now
-        elif core.role is Role.LEADER and now - self._primary_missing_since >= self._limits.primary_grace_s:
-            self._hand_over("no state machine attached: handing over leadership", now)
-
-    def _hand_over(self, reason: str, now: float) -> bool:
-        """Starts a leadership transfer, and again every ``primary_grace_s`` until it succeeds. False if there is no other voter."""
-        core = self.core
-        if core.role is not Role.LEADER or len(core.configuration.voters) < 2:
-            return False
-        self._next_check_at = now + self._limits.primary_grace_s
-        if core.transfer_target is None:
-            log.warning("%s", reason)
-            core.transfer(None, now)
-        return True
 
     # -- the size of the log -----------------------------------------------------------------------------------------
 

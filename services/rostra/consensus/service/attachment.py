@@ -18,6 +18,7 @@ from msgspec import Struct
 from rostra.common.model.consensus import TakeEntries
 from rostra.consensus.core.log import size_of
 from rostra.consensus.core.model import Entry, SnapshotMeta
+from rostra.consensus.service import stalls
 from rostra.consensus.service.convert import committed
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.view import View
@@ -87,6 +88,13 @@ class Attachment:
         self._unapplied_bytes = 0
         self._changed = asyncio.Event()
         self._detached = False
+        self._is_loading = False
+        self._pulses = 0
+        self._lacks_gossip = False
+        self.advised_snapshot_index = 0
+        """The state machine advises a snapshot, unless there is one up to this index."""
+        self._goal = 0
+        """The end of the log when the state machine last reached the goal before it."""
         self.take: TakeEntries | None = None
         """Delivers entries by a call, if the state machine is in this process."""
 
@@ -131,7 +139,7 @@ class Attachment:
 
     def _take_restore(self) -> Restore:
         meta = self._host.view.snapshot
-        self._restore_due = False
+        self._restore_due, self._is_loading = False, meta is not None
         self._sent_index = self.applied_index = 0 if meta is None else meta.index
         self._unapplied.clear()
         self._unapplied_bytes = 0
@@ -141,12 +149,33 @@ class Attachment:
         """The state machine has applied everything up to ``index``. This makes room in the window."""
         if index > self._sent_index or index < self.applied_index:
             return  # an old report from before a restore: it does not refer to the entries sent since then
-        self.applied_index = index
+        self.applied_index, self._is_loading = index, False
         had_room = self._unapplied_bytes < self._window_bytes
         while self._unapplied and self._unapplied[0][0] <= index:
             self._unapplied_bytes -= self._unapplied.popleft()[1]
         if not had_room:
             self._changed.set()
+
+    def pulse(self, *, lacks_gossip: bool, advised_snapshot_index: int = 0) -> None:
+        """The state machine runs. From the first call on, its silence counts as a stall."""
+        self._pulses += 1
+        self._lacks_gossip = lacks_gossip
+        self.advised_snapshot_index = min(advised_snapshot_index, self.applied_index)
+
+    def awaited(self) -> dict[stalls.Part, object]:
+        """What the server waits for from this state machine, as ``stalls.Awaited``."""
+        end, found = self._host.view.deliverable_index, dict[stalls.Part, object]()
+        if self._pulses:
+            found[stalls.SILENT_CATALOG] = self._pulses, self.applied_index
+        if self._is_loading:
+            found[stalls.LOADING] = None
+        elif self.applied_index < end:
+            if self.applied_index >= self._goal:
+                self._goal = end
+            found[stalls.UNAPPLIED], found[stalls.BACKLOG] = self.applied_index, self._goal
+        if self._lacks_gossip:
+            found[stalls.NO_GOSSIP] = None
+        return found
 
     def read_snapshot(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
         """The data of a snapshot that a ``Restore`` named, in chunks."""

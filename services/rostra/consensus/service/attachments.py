@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator
 
+from msgspec.structs import replace
+
 from rostra.consensus.core.model import SnapshotMeta
 from rostra.consensus.service.attachment import DEFAULT_WINDOW_BYTES, Attachment
+from rostra.consensus.service.stalls import NO_CATALOG, Awaited, Stalls
 from rostra.consensus.service.view import View
 from rostra.errors import Conflict, NotReady
 
@@ -14,8 +18,10 @@ from rostra.errors import Conflict, NotReady
 class Attachments(ABC):
     """Any number of attached state machines. At most one is primary: it makes the snapshots, and a leader needs it."""
 
-    def __init__(self, view: View) -> None:
+    def __init__(self, view: View, primary_grace_s: float) -> None:
         self.view = view
+        self.stalls = Stalls()
+        self._no_primary: Awaited = {} if primary_grace_s == math.inf else {replace(NO_CATALOG, stall_s=primary_grace_s): None}
         self._closed = False
         self._attachments: set[Attachment] = set()
         self._primary: Attachment | None = None
@@ -76,6 +82,15 @@ class Attachments(ABC):
         """Tells the attachments that there may be new entries to deliver."""
         for attachment in self._attachments:
             attachment.wake()
+
+    def look(self, now: float) -> None:
+        """Updates ``stalls``."""
+        self.stalls.look(self._awaited(), now)
+
+    def _awaited(self) -> Awaited:
+        if self._primary is not None:
+            return self._primary.awaited()
+        return self._no_primary if self.view.cluster_id else {}  # nothing can attach before that
 
     @property
     def applied_index(self) -> int:

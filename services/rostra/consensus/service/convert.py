@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping
 from rostra.common.model.consensus import CommittedEntry
 from rostra.consensus.core.configuration import Configuration, check_configuration, decode_configuration
 from rostra.consensus.core.model import Entry, EntryKind, Member, PeerId, SnapshotMeta, Suffrage
+from rostra.consensus.service.stalls import Stalls
 from rostra.consensus.service.view import Leadership
 from rostra.errors import BadRequest
 from rostra.v1 import consensus_pb2, raft_pb2
@@ -121,4 +122,14 @@ def snapshot_meta_from_proto(header: raft_pb2.SnapshotHeader) -> SnapshotMeta:
         time_ns=header.time_ns,
         configuration=configuration,
         configuration_index=header.configuration_index,
+    )
+
+
+def progress_to_proto(stalls: Stalls) -> consensus_pb2.ServerProgress:
+    """What a stalled leader needs to know of this server."""
+    part = stalls.hindrance
+    return consensus_pb2.ServerProgress(
+        hindrance="" if part is None else part.text,
+        longest_wait_ms=round(stalls.longest_s * 1000),
+        cannot_write=part is not None and part.stops_writes,
     )

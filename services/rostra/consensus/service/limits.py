@@ -13,7 +13,7 @@ class Limits(Struct, frozen=True):
     - ``max_inbox``: further messages are dropped. The protocol tolerates this.
     - ``snapshot_threshold`` (Consul's ``raft_snapshot_threshold``): after this many entries since the last snapshot, the primary is asked
       for a new one. Checked every ``snapshot_interval_s``. Large entries call for one sooner (``retention``).
-    - ``primary_grace_s``: a leader without a primary state machine hands over leadership after this time.
+    - ``primary_grace_s``: a leader without a primary state machine hands over leadership after this time. Infinity: none is expected.
     """
 
     max_command_bytes: int = MAX_COMMAND_BYTES

@@ -24,6 +24,7 @@ from rostra.consensus.service.convert import (
     entries_to_proto,
     leadership_to_proto,
     peer_to_proto,
+    progress_to_proto,
     snapshot_header,
 )
 from rostra.consensus.service.engine import Engine, Membership
@@ -234,7 +235,7 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
                     with contextlib.suppress(StorageFull):  # the state machine stays attached, and is asked again
                         await attachment.offer_snapshot(request.snapshot.header.last_index, _chunks(requests, attachment))
                 else:
-                    attachment.applied(request.applied_index)
+                    _take_report(request, attachment)
         finally:
             attachment.detach()
 
@@ -268,6 +269,7 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
             stats=self._engine.stats(),
             command_level=self._engine.command_level,
             ticket_digest=self._tickets.digest_for(request.ticket_for),
+            progress=progress_to_proto(self._engine.state_machines.stalls),
         )
 
     async def GetConfiguration(
@@ -383,13 +385,19 @@ def _groups(proposals: Any) -> list[list[consensus_pb2.Proposal]]:
     return groups
 
 
+def _take_report(request: consensus_pb2.AttachRequest, attachment: Attachment) -> None:
+    attachment.applied(request.applied_index)
+    if request.HasField("pulse"):
+        attachment.pulse(lacks_gossip=request.pulse.lacks_gossip, advised_snapshot_index=request.pulse.advised_snapshot_index)
+
+
 async def _chunks(requests: AsyncIterator[consensus_pb2.AttachRequest], attachment: Attachment) -> AsyncIterator[bytes]:
     """The data of a snapshot, after its header. Reports of the applied index may arrive between the chunks. Raises ``BadRequest`` if a
     chunk is missing or damaged, or if the stream ends before the last chunk."""
     offset = 0
     async for request in requests:
         if request.WhichOneof("content") != "snapshot":
-            attachment.applied(request.applied_index)
+            _take_report(request, attachment)
             continue
         chunk = request.snapshot.chunk
         if chunk.offset != offset or (chunk.data and zlib.crc32(chunk.data) != chunk.crc32):

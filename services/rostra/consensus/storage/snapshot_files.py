@@ -21,6 +21,8 @@ class SnapshotFiles:
     def __init__(self, store: SnapshotStore) -> None:
         self.store = store
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="consensus-snapshots")
+        self.running: object | None = None
+        """Stands for the operation that the thread is in, if any."""
 
     async def read(self, meta: SnapshotMeta) -> AsyncIterator[bytes]:
         """The data, in chunks."""
@@ -72,7 +74,7 @@ class SnapshotFiles:
 
     async def _open(self, call: Callable[[*Values], SnapshotWriter], *values: *Values) -> SnapshotWriter:
         """Closes the file if the caller is cancelled while the thread opens it."""
-        opening = self._thread.submit(call, *values)
+        opening = self._thread.submit(lambda: self._run(call, *values))
         try:
             return await asyncio.wrap_future(opening)
         except asyncio.CancelledError:
@@ -88,7 +90,14 @@ class SnapshotFiles:
             raise _full(error) from error
 
     async def _in_thread(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
-        return await asyncio.get_running_loop().run_in_executor(self._thread, call, *values)
+        return await asyncio.get_running_loop().run_in_executor(self._thread, lambda: self._run(call, *values))
+
+    def _run(self, call: Callable[[*Values], Result], *values: *Values) -> Result:
+        self.running = object()
+        try:
+            return call(*values)
+        finally:
+            self.running = None
 
 
 def _close(opened: Future[SnapshotWriter]) -> None:

@@ -8,19 +8,14 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
-from rostra.catalog.cluster import absences, autopilot, member_tracker, missing_nodes, succession
+from rostra.catalog.cluster import absences, autopilot, member_tracker, missing_nodes
+from rostra.catalog.driver import handover
 from rostra.common.model.catalog import HealthStatus
 from rostra.common.model.members import MemberStatus
-from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.errors import Unavailable
-from rostra.v1 import catalog_pb2
-from rostra.v1.catalog_pb2_grpc import add_CatalogServiceServicer_to_server
 
 from ..conftest import World
 from ..discovery.test_operators import Servers
 from ..helpers import ID_1, ID_2, ID_3, alive, check, member, registration, service, session
-from ..partial import Partial
 from .test_leader_loop import a_server, book, health
 
 CRITICAL, PASSING = HealthStatus.CRITICAL, HealthStatus.PASSING
@@ -30,7 +25,8 @@ CRITICAL, PASSING = HealthStatus.CRITICAL, HealthStatus.PASSING
 def hasty(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(absences, "REJOIN_S", 0.4)
     monkeypatch.setattr(member_tracker, "ASK_EVERY_S", 0.02)
-    for module in (missing_nodes, autopilot, succession):
+    monkeypatch.setattr(handover, "PULSE_S", 0.02)
+    for module in (missing_nodes, autopilot):
         monkeypatch.setattr(module, "INTERVAL_S", 0.02)
 
 
@@ -184,30 +180,7 @@ async def test_autopilot_and_its_metrics_claim_nothing_without_gossip_or_leaders
     await near.until(lambda: all(map(math.isnan, metrics())))
 
 
-class Peer(Partial):
-    """The catalog of the other servers."""
-
-    def __init__(self) -> None:
-        self.has_gossip = False
-        self.asked = 0
-
-    async def ListNodeCoordinates(self, request, context):  # noqa: N802 - the name in the contract
-        self.asked += 1
-        if not self.has_gossip:
-            raise Unavailable("gossip cannot be reached")
-        return catalog_pb2.ListNodeCoordinatesResponse()
-
-
-async def test_a_leader_without_gossip_hands_over_only_to_a_server_that_has_it(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    servers, peer, handlers, transfers = three_servers(near), Peer(), Handlers(), []
-    handlers.add(add_CatalogServiceServicer_to_server, peer)
-    near.role.succession._connect = lambda address, datacenter: InProcessChannel(handlers)
-    transfer = servers.transfer
-    servers.transfer = lambda request: transfers.append(request.node_id) or transfer(request)
-    near.consensus.lead(2, here=True)
+async def test_the_pulse_tells_consensus_while_gossip_does_not_answer(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    await near.until(lambda: near.consensus.lacks_gossip is False)
     await hang(near, monkeypatch)
-    await near.until(lambda: peer.asked > 9)
-    assert transfers == []
-    peer.has_gossip = True
-    await near.until(lambda: transfers != [])
-    assert transfers[0] == "id-b", "it has the most entries"
+    await near.until(lambda: near.consensus.lacks_gossip is True)

@@ -64,6 +64,11 @@ def test_a_server_without_its_catalog_is_not_healthy() -> None:
     assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "its catalog does not run"])
 
 
+def test_a_server_that_reports_that_it_does_not_apply_is_not_healthy() -> None:
+    third = replace(ALL[2], tags={**ALL[2].tags, "trouble": "clock_off,not_applying"})
+    assert verdict(report(servers=[*ALL[:2], third])) == (False, 0, ["", "", "it does not store or apply entries"])
+
+
 def test_no_servers_are_not_healthy() -> None:
     assert verdict(report([], [])) == (False, 0, [])
 

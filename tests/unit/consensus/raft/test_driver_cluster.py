@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
-from typing import cast
+from typing import Any, cast
 
 import pytest
 
 from rostra.common.model.consensus import Committed
+from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import configuration_from_proto, configuration_to_proto
+from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.consensus.core.messages import AppendRequest, Message
 from rostra.consensus.core.model import ChangeAction, EntryKind, Member, PeerId, ReadMode, SnapshotMeta, Suffrage
 from rostra.consensus.core.ready import Options
@@ -20,15 +23,22 @@ from rostra.consensus.peers.wire import message_from_proto, message_to_proto
 from rostra.consensus.raft.driver import Consensus, Leadership, Limits
 from rostra.consensus.raft.membership import RaftMembership
 from rostra.consensus.service.attachment import Attachment, Entries, Restore
+from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.proposals import Outcome
+from rostra.consensus.service.servicer import ConsensusServicer
+from rostra.consensus.service.succession import Status, Succession
 from rostra.consensus.storage.disk_store import DiskStore
 from rostra.consensus.storage.snapshots import FileSnapshots, SnapshotStore
-from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, UnknownOutcome
-from rostra.v1.consensus_pb2 import GetConfigurationRequest
+from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, Unavailable, UnknownOutcome
+from rostra.v1.consensus_pb2 import ConsensusServiceGetStatusRequest, GetConfigurationRequest
 from tests.support.waiting import until
 
 TIMING = Timing(heartbeat_timeout_s=0.5, election_timeout_s=0.5, lease_timeout_s=0.5, heartbeat_interval_s=0.05)
 """As slow as can be waited for: a machine that keeps this process from running for longer makes another lead, which is right of it."""
+
+
+async def status_of(engine: Engine) -> Status:
+    return await ConsensusServicer(engine, None, Identity("", "", "")).GetStatus(ConsensusServiceGetStatusRequest(), None)
 
 
 class Network:
@@ -44,11 +54,13 @@ class Network:
         self.cut: set[PeerId] = set()
         self.sent: list[tuple[Sequence[Message], bool]] = []
 
+    def parts(self, name: str) -> dict[str, Any]:
+        return {"store": DiskStore(self.folder / name / "raft"), "snapshots": FileSnapshots(self.folder / name / "snapshots")}
+
     def start(self, name: str) -> Consensus:
         server = Consensus(
             node_id=name,
-            store=DiskStore(self.folder / name / "raft"),
-            snapshots=FileSnapshots(self.folder / name / "snapshots"),
+            **self.parts(name),
             timing=TIMING,
             transport=(link := Link(self)),
             options=self.options,
@@ -56,8 +68,16 @@ class Network:
         )
         link.own = server.core.id
         self.servers[server.core.id], self.links[server.core.id] = server, link
-        self.tasks[server.core.id] = asyncio.create_task(server.run())
+        self.tasks[server.core.id] = asyncio.create_task(self._run(server))
         return server
+
+    async def _run(self, server: Consensus) -> None:
+        async def ask(peer: PeerId, timeout_s: float) -> Status:
+            if (other := self.reach(server.core.id, peer)) is None:
+                raise Unavailable("the server cannot be reached")
+            return await status_of(other)
+
+        await run_until_first_ends(log=server.run(), progress=Succession(server, ask, server.transfer_leadership, elects=True).run())
 
     async def stop(self, server: Consensus) -> None:
         task = self.tasks.pop(server.core.id)
@@ -109,7 +129,7 @@ class Link:
 @contextlib.asynccontextmanager
 async def cluster(folder: Path, limits: Limits | None = None) -> AsyncIterator[tuple[Network, list[Consensus]]]:
     # A primary state machine is attached to none of them unless a test does it: leaders must not hand over for that.
-    network = Network(folder, Options(trailing_logs=5), limits or Limits(primary_grace_s=60.0, snapshot_interval_s=0.05))
+    network = Network(folder, Options(trailing_logs=5), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05))
     servers = [network.start(name) for name in ("n1", "n2", "n3")]
     first = servers[0].bootstrap(members=[Member(server.core.id, Suffrage.VOTER, server.core.id.node_id) for server in servers])
     assert first
@@ -288,16 +308,6 @@ async def test_leadership_is_handed_over_on_request(tmp_path: Path) -> None:
         target = next(server for server in servers if server is not leader)
         leadership = await leader.transfer_leadership(target.core.id)
         assert leadership.leader == target.core.id
-
-
-async def test_a_leader_without_a_state_machine_hands_over_to_one_that_has(tmp_path: Path) -> None:
-    async with cluster(tmp_path, Limits(primary_grace_s=0.3)) as (network, servers):
-        leader = await leader_of(network)
-        others = [server for server in servers if server is not leader]
-        for server in others:
-            server.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
-        term = leader.core.term
-        assert await leader_of(network, lambda leadership: leadership.term > term) in others
 
 
 async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_there_is_room(

@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import random
+import zlib
 from collections.abc import AsyncIterator
 from pathlib import Path
 
+import pytest
+
 from rostra.catalog.role import CatalogRole, CatalogSettings
-from rostra.common.model.catalog import Node, Registration
+from rostra.common.model.catalog import Node, Registration, RestorePart
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
@@ -82,3 +85,20 @@ async def test_the_catalog_hands_over_a_snapshot_at_the_threshold_and_returns_fr
         result = await node.client.list_nodes()
         assert [each.name for each in result.value] == [f"node-{number:03}" for number in range(45)]
         assert node.consensus.consensus.core.log.base_index > 0, "the log before the snapshot is gone: the rest came from there"
+
+
+async def test_the_parts_of_a_dead_restore_are_dropped_and_no_start_loads_them_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("rostra.catalog.driver.handover.PULSE_S", 0.02)
+    monkeypatch.setattr("rostra.catalog.cluster.leader_loop.FIRST_LIST_S", 0.0)
+    async with running(tmp_path) as node:
+        await node.catalog.writes.write(RestorePart(bytes(16), 0, zlib.compress(b""), last=False))
+    async with running(tmp_path) as node:
+        driver = node.catalog.driver
+        await until(lambda: node.catalog.leader_loop._awaited_part is not None)
+        await skip(50)
+        assert (driver.state.staging is not None, node.snapshot_index) == (True, 0)
+        await skip(20)
+        await until(lambda: driver.state.staging is None)
+        await until(lambda: node.snapshot_index == driver.state.applied_index)

@@ -1,0 +1,119 @@
+"""The one rule for a server that makes no progress, with any engine (docs/design/consensus.md#progress).
+
+Every server watches its own ``stalls``, and reports the trouble ``not_applying``. A stalled leader asks the other voters how they are. It
+hands over to one that has no hindrance, and whose longest recent wait is at most half its own. So it stays if all servers are slow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Final, TypeAlias
+
+from rostra.common.telemetry import troubles
+from rostra.consensus.core.model import PeerId
+from rostra.consensus.core.quorum import majority
+from rostra.consensus.service.engine import Engine
+from rostra.consensus.service.stalls import LOOK_S, STALL_S, Part
+from rostra.errors import RostraError
+from rostra.v1 import consensus_pb2
+
+log = logging.getLogger("rostra.consensus")
+
+TROUBLE: Final = "not_applying"
+ASK_S: Final = 1.0
+"""How long another server may take to say how it is."""
+
+Status: TypeAlias = consensus_pb2.ConsensusServiceGetStatusResponse
+
+
+class Succession:
+    """``ask`` returns the status of another server within a timeout. ``hand_over`` returns when another server leads. ``elects``: the
+    servers elect the leader, so a majority of them must be able to store a vote."""
+
+    def __init__(
+        self,
+        engine: Engine,
+        ask: Callable[[PeerId, float], Awaitable[Status]],
+        hand_over: Callable[[PeerId], Awaitable[object]],
+        *,
+        elects: bool,
+    ) -> None:
+        self._engine = engine
+        self._stalls = engine.state_machines.stalls
+        self._ask = ask
+        self._hand_over = hand_over
+        self._elects = elects
+        self._told: set[str] = set()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        attempt: asyncio.Task[None] | None = None
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                while True:
+                    await asyncio.sleep(LOOK_S)
+                    self._engine.state_machines.look(asyncio.get_running_loop().time())
+                    self._report_trouble()
+                    if (part := self._reason()) is None:
+                        self._told.clear()
+                    elif attempt is None or attempt.done():
+                        attempt = tasks.create_task(self._try(part), name="consensus: hand over")
+        finally:
+            troubles.clear(TROUBLE, source=self)
+
+    def _report_trouble(self) -> None:
+        if (part := self._stalls.trouble) is None:
+            troubles.clear(TROUBLE, source=self)
+        else:
+            troubles.report(TROUBLE, f"{part.text.capitalize()}.", source=self)
+
+    def _reason(self) -> Part | None:
+        """The stalled part, if this server leads and is not the only voter."""
+        leads = self._engine.state == "leader" and len(self._engine.view.configuration.voters) > 1
+        return self._stalls.stalled if leads else None
+
+    async def _try(self, part: Part) -> None:
+        successor = await self._successor(part)
+        if self._reason() is None:
+            return
+        if successor is None:
+            self._tell("the leader makes no progress, and no other server can take over", part.text)
+            return
+        self._tell("the leader makes no progress: handing over leadership", part.text)
+        try:
+            await self._hand_over(successor)
+        except RostraError as error:
+            self._tell("leadership was not handed over: trying again", str(error))
+
+    async def _successor(self, part: Part) -> PeerId | None:
+        view = self._engine.view
+        others = sorted(view.configuration.voters - {view.id})
+        answers = await asyncio.gather(*map(self._progress_of, others))
+        found = {peer: answer for peer, answer in zip(others, answers, strict=True) if answer is not None}
+        votes = sum(not answer.cannot_write for answer in found.values()) + (not part.stops_writes)
+        if self._elects and votes < majority(len(others) + 1):
+            return None
+        limit_ms = max(self._stalls.stalled_s, STALL_S) * 1000 / 2
+        fit = [peer for peer, answer in found.items() if not answer.hindrance and answer.longest_wait_ms <= limit_ms]
+        return min(fit, key=lambda peer: found[peer].longest_wait_ms, default=None)
+
+    async def _progress_of(self, peer: PeerId) -> consensus_pb2.ServerProgress | None:
+        """None if the server does not answer, or does not follow this leader."""
+        try:
+            status = await self._ask(peer, ASK_S)
+        except RostraError:
+            return None
+        if status.id.store_id != peer.store_id or status.leadership.term != self._engine.leadership.term:
+            return None
+        if status.HasField("progress"):
+            return status.progress
+        is_full = "disk_full" in status.stats  # all that a server before version 0.4 tells
+        return consensus_pb2.ServerProgress(hindrance="full" if is_full else "", cannot_write=is_full, longest_wait_ms=round(STALL_S * 500))
+
+    def _tell(self, message: str, reason: str) -> None:
+        """Logs a message once for each stall."""
+        if message not in self._told:
+            self._told.add(message)
+            log.warning(message, extra={"reason": reason})

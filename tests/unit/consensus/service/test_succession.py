@@ -1,0 +1,305 @@
+"""A leader that makes no progress hands over, with both engines: real drivers in virtual time, whose disks and catalogs can hang."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import threading
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from rostra.common.model.consensus import Committed
+from rostra.common.telemetry import troubles
+from rostra.consensus.core.model import Member, PeerId, Suffrage, Write
+from rostra.consensus.core.ready import Options
+from rostra.consensus.raft.driver import Consensus, Limits
+from rostra.consensus.service import stalls
+from rostra.consensus.service.attachment import Entries
+from rostra.consensus.service.engine import Engine
+from rostra.consensus.service.succession import Status, Succession
+from rostra.consensus.storage.snapshot_files import SnapshotFiles
+from rostra.consensus.storage.snapshots import MemorySnapshots
+from rostra.consensus.storage.storage import MemoryStore, StorageFull
+from rostra.errors import Busy, RostraError
+from tests.support.virtual_time import in_virtual_time
+from tests.support.waiting import until
+from tests.unit.consensus.etcd.servers import Cluster
+from tests.unit.consensus.raft.test_driver_cluster import Network, leader_of, status_of
+
+WITHIN_S = 10.0
+
+
+class Disk:
+    """In the place of the storage thread. A write takes ``takes_s``, which may change meanwhile."""
+
+    sync_s = 0.0
+
+    def __init__(self, server: Consensus) -> None:
+        self.takes_s = 0.0
+        self._server = server
+        self._queue: asyncio.Queue[Write] = asyncio.Queue()
+        server._thread = self
+
+    def submit(self, write: Write) -> None:
+        self._queue.put_nowait(write)
+
+    def stop(self, timeout_s: float) -> bool:
+        return True
+
+    async def run(self) -> None:
+        clock = asyncio.get_running_loop().time
+        while True:
+            writes, began = [await self._queue.get()], clock()
+            writes += [self._queue.get_nowait() for _ in range(self._queue.qsize())]
+            while clock() < began + self.takes_s:  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+            self._server._store.perform(writes)
+            self._server._on_completed(writes[-1].number, 0.0)
+
+
+class Catalog:
+    """A primary state machine with a pulse."""
+
+    def __init__(self, engine: Engine) -> None:
+        self.runs = self.applies = self.has_gossip = True
+        self.attachment = engine.state_machines.attach(cluster_id="", applied_index=0, applied_term=0, primary=True)
+
+    async def run(self) -> None:
+        await asyncio.gather(self._apply(), self._beat())
+
+    async def _apply(self) -> None:
+        async for delivery in self.attachment:
+            while not (self.runs and self.applies):  # noqa: ASYNC110
+                await asyncio.sleep(0.05)
+            if isinstance(delivery, Entries):
+                self.attachment.applied(delivery.entries[-1].index)
+
+    async def _beat(self) -> None:
+        while True:
+            if self.runs:
+                self.attachment.pulse(lacks_gossip=not self.has_gossip)
+            await asyncio.sleep(1.0)
+
+
+class Servers(Network):
+    def __init__(self, seed: int) -> None:
+        super().__init__(Path(), Options(), Limits())
+        self.rng = Random(seed)
+        self.disks: dict[Consensus, Disk] = {}
+        self.catalogs: dict[Consensus, Catalog] = {}
+
+    def parts(self, name: str) -> dict[str, Any]:
+        return {"store": MemoryStore(name), "snapshots": MemorySnapshots(), "clock": asyncio.get_running_loop().time, "random": self.rng}
+
+    def others(self, server: Consensus) -> list[Consensus]:
+        return [each for each in self.servers.values() if each is not server]
+
+    async def write(self) -> None:
+        """Runs until cancelled."""
+        while True:
+            for server in self.servers.values():
+                with contextlib.suppress(RostraError):
+                    server.propose_if_leader([b"x"])
+            await asyncio.sleep(0.3)
+
+
+@contextlib.asynccontextmanager
+async def raft(count: int = 3, *, writes: bool = False, seed: int = 1) -> AsyncIterator[tuple[Servers, Consensus]]:
+    network = Servers(seed)
+    servers = [network.start(f"n{number}") for number in range(count)]
+    servers[0].bootstrap(members=[Member(server.core.id, Suffrage.VOTER, server.core.id.node_id) for server in servers])
+    for server in servers:
+        if server is not servers[0]:
+            server.bootstrap_as(servers[0].core.configuration)
+        network.disks[server], network.catalogs[server] = Disk(server), Catalog(server)
+    tasks = [asyncio.create_task(each.run()) for each in (*network.disks.values(), *network.catalogs.values())]
+    if writes:
+        tasks.append(asyncio.create_task(network.write()))
+    try:
+        await asyncio.sleep(5)
+        yield network, await leader_of(network)
+    finally:
+        for task in tasks:
+            task.cancel()
+        for server in list(network.servers.values()):
+            await network.stop(server)
+
+
+Fault = Callable[[Servers, Consensus, bool], None]
+
+
+def hanging_log(network: Servers, server: Consensus, lasts: bool) -> None:
+    network.disks[server].takes_s = math.inf if lasts else 0.0
+
+
+def full_disk(network: Servers, server: Consensus, lasts: bool) -> None:
+    hanging_log(network, server, lasts)
+    server._on_full(StorageFull("the disk is full") if lasts else None)
+
+
+def hanging_snapshot(network: Servers, server: Consensus, lasts: bool) -> None:
+    server.state_machines._snapshots.running = object() if lasts else None
+    network.catalogs[server].runs = not lasts  # its reports wait behind the snapshot
+
+
+def catalog_that(name: str) -> Fault:
+    return lambda network, server, lasts: setattr(network.catalogs[server], name, not lasts)
+
+
+def killed_catalog(network: Servers, server: Consensus, lasts: bool) -> None:
+    if lasts:
+        network.catalogs[server].attachment.detach()
+    else:
+        network.catalogs[server] = Catalog(server)
+        server.spawn(network.catalogs[server].run(), "catalog")
+
+
+FAULTS: dict[str, tuple[Fault, bool, str]] = {
+    "log": (hanging_log, True, "The disk of the server does not complete a write to the log."),
+    "full": (full_disk, True, "The disk of the server is full."),
+    "snapshot": (hanging_snapshot, False, "The disk of the server does not complete the work on a snapshot."),
+    "stopped": (catalog_that("runs"), True, "The catalog process of the server does not answer."),
+    "stopped while idle": (catalog_that("runs"), False, "The catalog process of the server does not answer."),
+    "unapplied": (catalog_that("applies"), True, "The catalog of the server applies no entries."),
+    "killed": (killed_catalog, False, "No catalog is attached to the log of the server."),
+    "gossip": (catalog_that("has_gossip"), False, ""),
+}
+each_fault = pytest.mark.parametrize(("fault", "writes", "details"), FAULTS.values(), ids=FAULTS)
+
+
+def reported() -> list[str]:
+    return [each.details for each in troubles.present() if each.kind == "not_applying"]
+
+
+@each_fault
+@in_virtual_time
+async def test_a_stalled_leader_hands_over_once_to_the_server_that_is_well(fault: Fault, details: str, *, writes: bool) -> None:
+    async with raft(writes=writes) as (network, leader):
+        term, (well, unwell) = leader.core.term, network.others(leader)
+        network.catalogs[unwell].has_gossip = False
+        fault(network, leader, True)
+        await asyncio.sleep(WITHIN_S)
+        assert (well.leadership.is_leader, well.core.term) == (True, term + 1)
+        assert isinstance((await well.propose([b"after"]))[0], Committed)
+        await asyncio.sleep(25)
+        assert reported() == ([details] if details else [])
+        fault(network, leader, False)
+        await asyncio.sleep(3)
+        assert (reported(), well.core.term, leader.state_machines.stalls.hindrance) == ([], term + 1, None)
+
+
+@each_fault
+@pytest.mark.parametrize("count", [1, 3])
+@in_virtual_time
+async def test_the_leader_stays_if_no_server_is_better(fault: Fault, details: str, count: int, *, writes: bool) -> None:
+    async with raft(count, writes=writes) as (network, leader):
+        term = leader.core.term
+        for server in network.servers.values():
+            fault(network, server, True)
+        await asyncio.sleep(32)
+        assert (leader.state, leader.core.term) == ("leader", term)
+        assert details in reported() or not details
+
+
+@pytest.mark.parametrize("seed", range(3))
+@in_virtual_time
+async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(seed: int) -> None:
+    async with raft(writes=True, seed=seed) as (network, leader):
+        term = leader.core.term
+        for _ in range(8):
+            for disk in network.disks.values():
+                disk.takes_s = network.rng.uniform(5, 8)
+            await asyncio.sleep(8)
+            assert (leader.core.term, reported()) == (term, [])
+
+
+@in_virtual_time
+async def test_a_leader_that_cannot_store_its_vote_stays_if_the_election_would_need_it() -> None:
+    async with raft(writes=True) as (network, leader):
+        term = leader.core.term
+        await network.stop(network.others(leader)[0])
+        hanging_log(network, leader, lasts=True)
+        await asyncio.sleep(2 * WITHIN_S)
+        assert (leader.state, leader.core.term) == ("leader", term)
+        with pytest.raises(Busy, match="does not complete a write to the log"):
+            await leader.propose([b"refused"])
+        assert "disk_hangs" in leader.stats()
+
+
+@pytest.mark.parametrize("seed", range(6))
+@in_virtual_time
+async def test_a_stalled_follower_reports_it_and_does_not_win_the_next_election(seed: int) -> None:
+    async with raft(seed=seed) as (network, leader):
+        term, (stalled, well) = leader.core.term, network.others(leader)
+        network.catalogs[stalled].runs = False
+        await asyncio.sleep(WITHIN_S + 1)
+        assert len(reported()) == 1
+        await network.stop(leader)
+        assert await leader_of(network, lambda leadership: leadership.term > term) is well
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+@in_virtual_time
+async def test_a_server_of_an_older_version_takes_over_unless_its_disk_is_full(monkeypatch: pytest.MonkeyPatch, *, is_full: bool) -> None:
+    async def older(engine: Engine) -> Status:
+        status = await status_of(engine)
+        status.ClearField("progress")
+        status.stats.update({"disk_full": "true"} if is_full else {})
+        return status
+
+    monkeypatch.setattr("tests.unit.consensus.raft.test_driver_cluster.status_of", older)
+    async with raft() as (network, leader):
+        network.catalogs[leader].runs = False
+        await asyncio.sleep(WITHIN_S)
+        assert leader.leadership.is_leader is is_full
+
+
+@pytest.mark.parametrize("name", ["runs", "has_gossip"])
+@in_virtual_time
+async def test_with_the_log_in_etcd_the_office_goes_to_the_server_that_is_well(name: str) -> None:
+    async def ask(peer: PeerId, timeout_s: float) -> Status:
+        return await status_of(cluster.servers[peer.node_id].consensus)
+
+    async with Cluster() as cluster, asyncio.TaskGroup() as tasks:
+        cluster.start("a", "b", "c")
+        leader, catalogs, work = await cluster.leader(), {}, []
+        for server in cluster.servers.values():
+            engine = server.consensus
+            server._tasks[1].cancel()
+            await until(lambda engine=engine: not engine.state_machines.has_primary)
+            catalogs[server] = Catalog(engine)
+            succession = Succession(engine, ask, lambda _, engine=engine: engine.transfer_leadership(), elects=False)
+            work += [tasks.create_task(catalogs[server].run()), tasks.create_task(succession.run())]
+        await asyncio.sleep(2)
+        term, (unwell, well) = leader.consensus.leadership.term, [each for each in catalogs if each is not leader]
+        for server in (leader, unwell):
+            setattr(catalogs[server], name, False)
+        for _ in range(2):
+            await asyncio.sleep(WITHIN_S)
+            assert (well.consensus.leadership.is_leader, well.consensus.leadership.term) == (True, term + 1)
+        for task in work:
+            task.cancel()
+
+
+def test_the_time_in_which_the_process_itself_stood_still_is_no_stall() -> None:
+    seen = stalls.Stalls()
+    for now in (0.0, 0.5, 60.0):
+        seen.look({stalls.SILENT_CATALOG: 1}, now)
+    assert (seen.stalled, seen.trouble) == (None, None)
+
+
+async def test_a_snapshot_file_is_awaited_while_the_thread_works_on_it() -> None:
+    store, may_end = MemorySnapshots(), threading.Event()
+    store.discard_but = lambda *_: may_end.wait()
+    files = SnapshotFiles(store)
+    work = asyncio.create_task(files.discard_but(None, keeps_previous=False))
+    await until(lambda: files.running is not None)
+    may_end.set()
+    await work
+    assert files.running is None
+    files.close()
