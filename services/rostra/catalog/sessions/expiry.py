@@ -112,6 +112,7 @@ class SessionExpiry:
                     await self._probe(probe_at)
                 self._timers.follow(self._driver.state.store.sessions, self._now())
                 self._term, probe_at = term, loop.time() + PROBE_S
+                overdue = [each for each in overdue if not self._timers.is_running(each)]
                 overdue = await self._end([*overdue, *self._timers.due(self._now())], term)
                 end = self._timers.next_end
                 if end is None:

@@ -62,6 +62,10 @@ class SessionTimers:
             heapq.heapify(self._queue)
         return left_s
 
+    def is_running(self, session_id: str) -> bool:
+        """Whether the session has a timer. After ``due``, only a renewal or a restart gives it one."""
+        return session_id in self._ends
+
     def due(self, now: float) -> list[str]:
         """The sessions that end now. Each is returned once."""
         due: list[str] = []

@@ -13,7 +13,7 @@ from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.sessions import Session
 from rostra.common.rpc.status import error_from_rpc
-from rostra.errors import BadRequest, Conflict, NotFound, NotReady, RostraError
+from rostra.errors import BadRequest, Busy, Conflict, NotFound, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2
 from rostra.v1.sessions_pb2_grpc import SessionServiceStub
 from tests.support.virtual_time import skip, stopped_clock
@@ -126,6 +126,21 @@ async def test_a_time_in_which_the_leader_could_not_renew_does_not_count(
     assert len(await ids(near)) == 1
     await pass_time(ends_within_s)
     assert await ids(near) == []
+
+
+async def test_a_renewal_saves_a_session_whose_end_the_log_has_refused(near: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object, **__: object) -> None:
+        raise Busy("the disk is full")
+
+    near.consensus.lead(1, here=True)
+    await near.client.register(registration("a"))
+    made, _ = await near.sessions.create(session(ttl=TTL))
+    with monkeypatch.context() as full:
+        full.setattr(near.role.writes, "write", refuse)
+        await pass_time(22)
+        await near.sessions.renew(made)
+    await pass_time(2)
+    assert await ids(near) == [made]
 
 
 async def test_only_the_leader_ends_sessions(near: World) -> None:
