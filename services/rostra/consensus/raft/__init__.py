@@ -4,7 +4,7 @@
 ``driver``          runs the core in turns; the public API of one server
 ``proposer``        collects proposals and appends them to the log
 ``reads``           readers that share one request to the core
-``state_machines``  snapshots of the attached state machines, and the duties of a leader
+``state_machines``  snapshots of the attached state machines, the size of the log, and what the disk has yet to do
 ``membership``      Raft's members, for operators
 ``servers``         the servers that gossip shows
 ``bootstrap``       the first configuration of a cluster of several servers

@@ -32,6 +32,8 @@ MAGIC = b"ROSTRASNAP\x00\x01"
 CHUNK_BYTES = 256 * 1024
 LEFT_FREE_BYTES = 4 * 1024**2
 """A snapshot leaves so much of the disk free, because the log needs some room to name it."""
+SYNC_BYTES = 32 * 1024**2
+"""A large snapshot is synced in steps of this size. One long sync at its end would look like a disk that hangs."""
 
 _HEAD = struct.Struct(">II")
 _TAIL = struct.Struct(">QI")
@@ -181,6 +183,8 @@ class _FileWriter:
         if disk.f_bavail * disk.f_frsize < len(chunk) + LEFT_FREE_BYTES:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         self._file.write(chunk)
+        if (self._offset + len(chunk)) // SYNC_BYTES > self._offset // SYNC_BYTES:
+            os.fdatasync(self._file.fileno())
         self._checksum, self._offset = zlib.crc32(chunk, self._checksum), self._offset + len(chunk)
 
     def finish(self) -> None:

@@ -23,13 +23,14 @@ from rostra.consensus.service.attachment import Entries
 from rostra.consensus.service.engine import Engine
 from rostra.consensus.service.succession import Status, Succession
 from rostra.consensus.storage.snapshot_files import SnapshotFiles
-from rostra.consensus.storage.snapshots import MemorySnapshots
+from rostra.consensus.storage.snapshots import FileSnapshots, MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore, StorageFull
 from rostra.errors import Busy, RostraError
 from tests.support.virtual_time import in_virtual_time
 from tests.support.waiting import until
 from tests.unit.consensus.etcd.servers import Cluster
 from tests.unit.consensus.raft.test_driver_cluster import Network, leader_of, status_of
+from tests.unit.consensus.storage.test_store import snapshot
 
 WITHIN_S = 10.0
 
@@ -291,6 +292,17 @@ def test_the_time_in_which_the_process_itself_stood_still_is_no_stall() -> None:
     for now in (0.0, 0.5, 60.0):
         seen.look({stalls.SILENT_CATALOG: 1}, now)
     assert (seen.stalled, seen.trouble) == (None, None)
+
+
+def test_a_large_snapshot_is_synced_in_steps(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    synced: list[int] = []
+    monkeypatch.setattr("rostra.consensus.storage.snapshots.SYNC_BYTES", 1000)
+    monkeypatch.setattr("os.fdatasync", lambda _: synced.append(writer.offset))
+    writer = FileSnapshots(tmp_path).create(snapshot(1))
+    for _ in range(8):
+        writer.write(bytes(300))
+    writer.finish()
+    assert synced == [900, 1800]
 
 
 async def test_a_snapshot_file_is_awaited_while_the_thread_works_on_it() -> None:
