@@ -53,6 +53,8 @@ def test_the_leader_hands_over_whatever_hangs_and_no_lock_is_lost(tmp_path: Path
         eventually(has_handed_over, LIMIT_S, "a leader whose disk hangs hands over")
         eventually(lambda: renew() and is_troubled(odd), LIMIT_S, "it reports its trouble")
         odd.running["consensus"].wait_for_line("trouble begins.*does not complete a write to the log")
+        assert odd.api.put(f"/v1/session/renew/{session}", within_s=LIMIT_S).is_success, "it still passes renewals on"
+        assert "does not complete a write to the log" in odd.api.put("/v1/kv/refused", 1, within_s=LIMIT_S).text
         hang.unlink()
         eventually(lambda: renew() and not is_troubled(odd), LIMIT_S, "the trouble ends")
 

@@ -1,0 +1,49 @@
+"""The log of a killed server, passed between this version and the released ones."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+
+import pytest
+
+from ..deploy.previous import NoHistory, last_version, program_of, second_version
+
+pytestmark = pytest.mark.process
+
+WRITER = """
+import os, pathlib, sys
+try:
+    from rostra.consensus.core.model import Entry, Write
+    from rostra.consensus.storage.disk_store import DiskStore
+except ImportError:  # version 0.2
+    from rostra.consensus.model import Entry, Write
+    from rostra.consensus.disk_store import DiskStore
+assert os.environ.get("PYTHONPATH", "/").split(":")[0] in sys.modules[DiskStore.__module__].__file__
+store = DiskStore(pathlib.Path(sys.argv[1]))
+last = store.recover().last_index
+for index in range(last + 1, last + 11):
+    store.perform([Write(index, entries=[Entry(index, 1, 2, 0, b"x" * 500)])])
+print(last, flush=True)
+os._exit(0)
+"""
+
+
+def write_and_crash(folder: Path, environment: Mapping[str, str]) -> int:
+    """Adds ten entries. Returns how many were there."""
+    command = [sys.executable, "-c", WRITER, str(folder)]
+    done = subprocess.run(command, env={**os.environ, **environment}, capture_output=True, text=True, timeout=120, check=False)
+    assert (done.returncode, done.stderr) == (0, "")
+    return int(done.stdout)
+
+
+@pytest.mark.parametrize("version", [second_version, last_version])
+def test_each_version_finds_what_the_other_left_in_the_journal(tmp_path: Path, version: Callable[[], str]) -> None:
+    try:
+        older = program_of(version(), tmp_path / "code").environment
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    assert [write_and_crash(tmp_path / "log", each) for each in (older, {}, older, {})] == [0, 10, 20, 30]
