@@ -207,14 +207,14 @@ async def test_the_leader_stays_if_no_server_is_better(fault: Fault, details: st
         assert details in reported() or not details
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize(("least_s", "most_s"), [(3.2, 5.2), (5, 8)])
 @in_virtual_time
-async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(seed: int) -> None:
-    async with raft(writes=True, seed=seed) as (network, leader):
+async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(least_s: float, most_s: float) -> None:
+    async with raft(writes=True) as (network, leader):
         term = leader.core.term
         for _ in range(8):
-            for disk in network.disks.values():
-                disk.takes_s = network.rng.uniform(5, 8)
+            for server, disk in network.disks.items():
+                disk.takes_s = most_s if server is leader else network.rng.uniform(least_s, most_s)
             await asyncio.sleep(8)
             assert (leader.core.term, reported()) == (term, [])
 
