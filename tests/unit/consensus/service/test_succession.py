@@ -220,6 +220,22 @@ async def test_servers_that_are_all_slow_keep_their_leader_and_report_nothing(le
 
 
 @in_virtual_time
+async def test_a_step_that_holds_up_every_catalog_and_the_leaders_longest_moves_no_office() -> None:
+    async with raft() as (network, leader):
+        term = leader.core.term
+        for catalog in network.catalogs.values():
+            catalog.runs = False
+        await asyncio.sleep(3.5)
+        for server in network.others(leader):
+            network.catalogs[server].runs = True
+        await asyncio.sleep(2)
+        assert leader.state_machines.stalls.stalled is stalls.SILENT_CATALOG
+        network.catalogs[leader].runs = True
+        await asyncio.sleep(WITHIN_S)
+        assert leader.core.term == term
+
+
+@in_virtual_time
 async def test_a_leader_that_cannot_store_its_vote_stays_if_the_election_would_need_it() -> None:
     async with raft(writes=True) as (network, leader):
         term = leader.core.term
