@@ -11,3 +11,8 @@ SECRET: Final = f"secret of at most {LENGTH_MAX} printable ASCII characters, wit
 def is_secret(text: str) -> bool:
     """Whether a token can have this secret. Empty text means that there is no token, and is allowed."""
     return len(text) <= LENGTH_MAX and text.isascii() and text.isprintable() and text == text.strip()
+
+
+def bounded_secret(text: str) -> str:
+    """Cuts a text that is too long for a secret. The result is still too long for one."""
+    return text[: LENGTH_MAX + 1]
