@@ -7,7 +7,7 @@ from __future__ import annotations
 import asyncio
 import enum
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
@@ -176,10 +176,12 @@ class Callers:
         for rights in former.values():
             rights.end()
 
-    def token_of(self, topic: Topic) -> str:
-        """The secret of a token that may see the topic."""
+    def token_of(self, topic: Topic, refused: Container[str] = ()) -> str:
+        """The secret of the newest token that may see the topic, and is not among ``refused``; empty if there is none."""
         for secrets in reversed(self._holders.get((topic.kind, topic.visible_set), {}).values()):
-            return next(reversed(secrets))
+            for secret in reversed(secrets):
+                if secret not in refused:
+                    return secret
         return ""
 
     def rights_now(self, secret: str) -> Rights | None:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, TokenGrants
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History
+from rostra.common.model.secret import bounded_secret
 from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
 from rostra.common.views.attention import Attention
 from rostra.common.views.barriers import Barrier
@@ -192,7 +193,7 @@ class TokenWatch:
             return None
         remove, self._to_remove = self._to_remove[:MAX_BATCH], self._to_remove[MAX_BATCH:]
         numbers = () if self._to_remove else tuple(itertools.islice(self._to_add, MAX_BATCH))
-        return WatchTokens({number: self._to_add.pop(number) for number in numbers}, remove)
+        return WatchTokens({number: bounded_secret(self._to_add.pop(number)) for number in numbers}, remove)
 
     def told(self, event: TokenStates) -> None:
         """Takes what the server says."""

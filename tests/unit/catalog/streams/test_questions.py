@@ -11,25 +11,27 @@ from pathlib import Path
 import dns.message
 import dns.rcode
 import pytest
+from msgspec.structs import replace
 
 from rostra.catalog.streams.questions import MAX_ENTRIES
-from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, Policy, SetAccess, Token
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, RemoveAccess, Link, Policy, SetAccess, Token, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
-from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.model.topics import NODES, Topic, TopicKind, keys_topic
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.views.callers import DownPolicy
 from rostra.common.views.hub import Hub
 from rostra.common.views.limited_reader import LimitedReader
 from rostra.common.views.reader import Reading
+from rostra.common.views.token_watch import TokenWatch
 from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
-from rostra.errors import NotReady
+from rostra.errors import NotReady, PermissionDenied
 from tests.support.waiting import until
 
 from ..conftest import World, stop
@@ -37,6 +39,7 @@ from ..fake_consensus_servicer import IDENTITY
 from ..guarded import MANAGEMENT, settings, start, token
 
 DEFAULT, STALE = Consistency.DEFAULT, Consistency.STALE
+READS_ALL = " ".join(f'{kind}_prefix "" {{ policy = "read" }}' for kind in ("service", "node", "key"))
 NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f12"
 
 
@@ -202,3 +205,53 @@ async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Benc
     for kept in bench.hub._subscriptions._kept:
         kept.kept_at -= 7200
     assert await codes("web.service", max_stale_s=3600) == ["SERVFAIL"]
+
+
+async def twin_of(bench: Bench, secret: str, number: int, expiration_time_ns: int = 0) -> Token:
+    """Makes a token with the policies of another one, and lets the hub know it. So it is the newest that sees the same."""
+    original = bench.world.role.driver.state.store.access.tokens.find(digest(secret))
+    assert original is not None
+    accessor_id, twin_secret = (f"{kind}-0000-4000-8000-{number:012}" for kind in ("11111111", "22222222"))
+    twin = Token(accessor_id, twin_secret, policies=original.policies, expiration_time_ns=expiration_time_ns)
+    await bench.world.role.writes.write(SetAccess(twin, create=True))
+    await bench.hub.callers.rights(twin_secret)
+    return twin
+
+
+async def spoil(bench: Bench, twin: Token, how: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    if how == "expired":  # by the clock of the server only
+        monkeypatch.setattr(bench.world.role.stream_servicer._access, "clock_ns", lambda: twin.expiration_time_ns)
+    elif how == "changed":
+        await bench.world.role.writes.write(SetAccess(replace(twin, policies=())))
+    else:
+        await bench.world.role.writes.write(RemoveAccess(AccessKind.TOKEN, twin.accessor_id))
+
+
+@pytest.mark.parametrize("how", ["deleted", "changed", "expired"])
+@pytest.mark.parametrize("consistency", [DEFAULT, STALE])
+async def test_the_tokens_of_others_fail_no_read(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str, consistency: Consistency) -> None:
+    own = await token(bench.world, READS_ALL)
+    await bench.hub.callers.rights(own)
+    twins = [await twin_of(bench, own, number, 2**62) for number in range(3)]
+    monkeypatch.setattr(TokenWatch, "told", lambda *_: None)  # the news about them are still on their way
+    for twin in twins:
+        await spoil(bench, twin, how, monkeypatch)
+    for topic in (Topic(TopicKind.SERVICE, "web"), NODES, keys_topic(b"app/")):
+        assert len((await bench.reader(own).read((topic,), consistency)).views[0]) == 1
+
+
+@pytest.mark.parametrize("how", ["deleted", "changed"])
+async def test_a_view_goes_on_when_the_token_of_its_subscription_ends(bench: Bench, monkeypatch: pytest.MonkeyPatch, how: str) -> None:
+    own = await token(bench.world, READS_ALL)
+    await bench.hub.callers.rights(own)
+    twin, reader = await twin_of(bench, own, 0), bench.reader(own)
+    view = (await reader.read((NODES,), DEFAULT)).views[0]
+    sizes: list[int] = []
+    view.listen(lambda: sizes.append(len(view)))
+    waiter = asyncio.create_task(reader.wait((NODES,), lambda reading: "n2" in nodes_in(reading), timeout_s=60))
+    await spoil(bench, twin, how, monkeypatch)
+    with pytest.raises(PermissionDenied) if how == "deleted" else contextlib.nullcontext():
+        assert nodes_in(await bench.reader(twin.secret_id).read((NODES,), DEFAULT)) == []
+    await bench.register("n2", "Web")
+    assert (await waiter).views[0] is view
+    assert 0 not in sizes, "a reader that has the view would answer that there are no nodes"

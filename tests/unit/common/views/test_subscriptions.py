@@ -308,7 +308,7 @@ def test_a_topic_that_was_subscribed_while_no_token_was_known_is_subscribed_agai
     web = subscriptions.get_or_add(Topic(TopicKind.SERVICE, "web", "shop"), 0.0)
     subscriptions.open(CLUSTER)
     first = sent(subscriptions)[-1]
-    subscriptions.token_of = lambda topic: "secret"
+    subscriptions.token_of = lambda topic, refused: "" if "secret" in refused else "secret"
     assert subscriptions.snapshot(SnapshotPart(web.number, 10, (), visible_set="anonymous")) is None
     ended, again = sent(subscriptions)
     assert (first.token, ended, again.token) == ("", Unsubscribe(first.subscription), "secret")

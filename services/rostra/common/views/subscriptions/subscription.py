@@ -28,7 +28,8 @@ class TopicSubscription:
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
-    subscription. ``refusal`` is why the topic was given up, unless its rights changed.
+    subscription. ``refusal`` is why the topic was given up, unless its rights changed. ``refused`` are the secrets that the server has
+    not accepted for the topic since its last answer.
     """
 
     __slots__ = (
@@ -46,6 +47,7 @@ class TopicSubscription:
         "pins",
         "questions",
         "refusal",
+        "refused",
         "reloads_at",
         "resumes_to",
         "subscribed_at",
@@ -72,6 +74,7 @@ class TopicSubscription:
         self.unread, self.unread_since = 0, now
         self.may_share = True
         self.refusal: RostraError | None = None
+        self.refused: tuple[str, ...] = ()
         self.forget_stream()
 
     def forget_stream(self) -> None:

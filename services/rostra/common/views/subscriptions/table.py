@@ -7,9 +7,10 @@ Topics are subscribed on demand. The first reads of a service or node are *quest
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Final
 
+from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
@@ -21,7 +22,7 @@ from rostra.common.views.subscriptions.outbox import Outbox
 from rostra.common.views.subscriptions.room import UNREAD_S, Room
 from rostra.common.views.subscriptions.subscription import EVERYTHING, TopicSubscription
 from rostra.common.views.view import View
-from rostra.errors import Busy, Resync
+from rostra.errors import Busy, PermissionDenied, Resync
 
 QUESTIONS: Final = 2
 """A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
@@ -53,8 +54,8 @@ class Subscriptions:
         self._lists: set[TopicSubscription] = set()
         self._numbers: dict[int, TopicSubscription] = {}
         self._last_number = 0
-        self.token_of: Callable[[Topic], str] = lambda topic: ""
-        """Returns the secret of a token that may see the topic."""
+        self.token_of: Callable[[Topic, Container[str]], str] = lambda topic, refused: ""
+        """Returns the secret of a token that may see the topic, other than the given ones."""
         self.translate: Callable[[Entry], Entry] | None = None
         self.dropped: deque[TopicSubscription] = deque()
         """Topics that were released because of the rights of their token or with a ``refusal``, for the driver."""
@@ -128,7 +129,7 @@ class Subscriptions:
         if found is not None and found.version == version:
             found.kept_at = now
             return found.view
-        content = near.read(topic, self.token_of(topic), self.history.place)
+        content = near.read(topic, self.token_of(topic, ()), self.history.place)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
         found = self._kept.take(topic) or TopicSubscription(topic, now)
@@ -252,10 +253,8 @@ class Subscriptions:
             self.changes += 1
             subscription.reloads_at = self.clock()
         if subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING):
-            if self.token_of(subscription.topic) in ("", subscription.token):
+            if not self._change_token(subscription, is_outdated=True):
                 self._drop(subscription)
-            else:  # a reader with the right token has come since the topic was subscribed
-                self._request(subscription, once=subscription.is_question)
             return None
         subscription.live_at = subscription.resumes_to = None
         if part.visible_set != subscription.visible_set:  # the rights of the token changed, perhaps in the middle of a snapshot
@@ -331,9 +330,11 @@ class Subscriptions:
         return self._caught_up(subscription)
 
     def ended(self, ended: Ended) -> TopicSubscription | None:
-        """Removes a subscription that the server ended, and returns it."""
+        """Removes a subscription that the server ended, and returns it. Returns None if it goes on with another token."""
         subscription = self._numbers.get(ended.subscription)
         if subscription is None:
+            return None
+        if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=str(ended.error) == UNKNOWN_TOKEN):
             return None
         if isinstance(ended.error, Busy):
             self._room.note_refusal(subscription.topic, ended.error, self.clock())
@@ -356,7 +357,7 @@ class Subscriptions:
         if subscription is None:
             self._room.make_place()
             subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
-            subscription.version = None
+            subscription.version, subscription.refused = None, ()
         return subscription
 
     def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
@@ -367,6 +368,19 @@ class Subscriptions:
         if self._opened_at is not None:
             self._outbox.add(subscription)
 
+    def _change_token(self, subscription: TopicSubscription, *, is_outdated: bool) -> bool:
+        """Requests a topic again with another token that sees the same, because the readers must not fail for the one that was lent to
+        them. Returns False if there is no other. ``is_outdated``: the token is gone or changed, which this process may not know yet. Any
+        other refusal is the same for all that see the same."""
+        if is_outdated:
+            subscription.refused += (subscription.token,)
+        if self.token_of(subscription.topic, subscription.refused) in ("", subscription.token):
+            return False
+        reloads_at = subscription.reloads_at if subscription.live_at is None else self.clock()
+        self._request(subscription, once=subscription.is_question)
+        subscription.reloads_at = reloads_at
+        return True
+
     def _subscribe(self, subscription: TopicSubscription) -> Subscribe:
         self._last_number += 1
         subscription.number, subscription.subscribed_at = self._last_number, next(self._positions)
@@ -375,7 +389,7 @@ class Subscriptions:
         has_state = subscription.loaded or subscription.kept_at is not None
         subscription.offered = has_state and view.history == self.history.name and view.index > 0
         index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
-        token = subscription.token = self.token_of(subscription.topic)
+        token = subscription.token = self.token_of(subscription.topic, subscription.refused)
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share = True
         return Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share)
@@ -399,7 +413,10 @@ class Subscriptions:
         return self._live(subscription)
 
     def _live(self, subscription: TopicSubscription) -> TopicSubscription:
-        subscription.live_at, subscription.is_question = next(self._positions), False
+        subscription.live_at, subscription.is_question, subscription.refused = next(self._positions), False, ()
+        if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
+            subscription.reloads_at = None
+            subscription.view.announce()
         self._lists.discard(subscription)
         return subscription
 
