@@ -12,6 +12,7 @@ import contextlib
 import logging
 import math
 import resource
+import select
 import socket
 import ssl
 from collections.abc import Callable
@@ -134,3 +135,13 @@ class Listener:
             self._warned_at = self._loop.time()
             facts = {"door": self._door, "limit": self._limit, "advice": "raise it: ulimit -n, or LimitNOFILE= of systemd"}
             log.warning("the clients' share of the limit of open files is reached: new connections are refused", extra=facts)
+
+
+def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:
+    """Whether the system has received something that the event loop has not read yet. After a stall, timers run first."""
+    connection = transport.get_extra_info("socket")
+    if connection is None or connection.fileno() < 0:
+        return False
+    poll = select.poll()
+    poll.register(connection.fileno(), select.POLLIN)
+    return bool(poll.poll(0))

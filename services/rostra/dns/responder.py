@@ -109,6 +109,12 @@ class Responder:
         task.add_done_callback(lambda _: self._end_task(done))
         return True
 
+    def refuse_as_busy(self, message: bytes, transport: Transport, client: str) -> bytes | None:
+        """The response to a question that ``defer`` did not take."""
+        response = self._fail(message, transport, ExtendedError(ErrorCode.OTHER, "too many questions are waiting"), client)
+        _note(response, transport, client)
+        return response
+
     def _end_task(self, done: Callable[[], None] | None) -> None:
         self.pending -= 1
         metrics.PENDING.set(self.pending)

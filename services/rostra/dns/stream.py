@@ -7,6 +7,7 @@ import asyncio
 from collections import Counter
 from typing import Final, cast
 
+from rostra.common.accepting import has_unread_bytes
 from rostra.dns import metrics
 from rostra.dns.core.wire import HEADER_SIZE, Transport
 from rostra.dns.responder import Responder
@@ -159,8 +160,8 @@ class Connection(asyncio.Protocol):
             self.close()
         elif self._responder.defer(self._later(message), self._one_less):
             self._waiting += 1
-        else:
-            self.close()
+        elif (refusal := self._responder.refuse_as_busy(message, Transport.TCP, self._client)) is not None:
+            self._write(refusal)
 
     async def _later(self, message: bytes) -> None:
         response = await self._responder.answer(message, Transport.TCP, self._client)
@@ -200,7 +201,7 @@ class Connection(asyncio.Protocol):
         self._unsent = unsent
         limit_s = self._responder.settings.tcp_idle_s
         rest_s = self._last_active + limit_s - self._loop.time()
-        if rest_s <= 0:
+        if rest_s <= 0 and not (self._is_reading and has_unread_bytes(self._transport)):
             self.close()
         else:
             self._idle = self._loop.call_later(max(rest_s, limit_s / 10), self._watch_idle)

@@ -357,6 +357,31 @@ async def test_questions_that_wait_are_bounded_and_the_rest_is_dropped(start: St
         assert await next_id() == 98
 
 
+async def test_over_tcp_a_question_beyond_the_limit_fails_and_the_others_are_answered(start: Start) -> None:
+    running = await start(small_catalog(subscribed=False), max_pending=4)
+    gate = Gate(running.catalog)
+    reader, writer = await asyncio.open_connection(HOST, running.port)
+    writer.write(b"".join(frame("web.service.consul", identity) for identity in range(5)))
+    refused = await asyncio.wait_for(read_frame(reader), LIMIT_S)
+    assert (refused.id, refused.rcode()) == (4, dns.rcode.SERVFAIL)
+    gate.open()
+    assert sorted([(await asyncio.wait_for(read_frame(reader), LIMIT_S)).id for _ in range(4)]) == [0, 1, 2, 3]
+    writer.close()
+
+
+async def test_a_question_that_came_while_the_process_stood_still_is_answered(start: Start) -> None:
+    running = await start(small_catalog())
+    reader, writer = await asyncio.open_connection(HOST, running.port)
+    writer.write(frame("n1.node.consul", 1))
+    await asyncio.wait_for(read_frame(reader), LIMIT_S)
+    (connection,) = running.role._driver._connections.open
+    writer.write(frame("n1.node.consul", 2))
+    connection._last_active -= 3600
+    connection._watch_idle()
+    assert (await asyncio.wait_for(read_frame(reader), LIMIT_S)).id == 2
+    writer.close()
+
+
 async def test_a_connection_whose_questions_wait_is_read_no_further_until_they_are_answered(start: Start) -> None:
     running = await start(small_catalog(subscribed=False))
     gate = Gate(running.catalog)
