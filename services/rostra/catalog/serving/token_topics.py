@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -16,6 +17,8 @@ from rostra.errors import NotReady
 
 KEEP_S: Final = 60.0
 """How long a topic without watchers keeps its publisher."""
+MAX_NEW: Final = 4096
+"""After this many new publishers, those without watchers are dropped at once. A caller can ask about any number of unknown tokens."""
 
 
 class TokenPublisher(Publisher):
@@ -38,13 +41,17 @@ class TokenTopics:
         self._publishers: dict[str, TokenPublisher] = {}
         self._dependents: Dependents[TokenPublisher] = Dependents()
         self._idle_since: dict[str, float] = {}
+        self._trim_at = MAX_NEW
         self._preparing: set[asyncio.Task[None]] = set()
 
     def open(self, secret_digest: bytes) -> TokenPublisher:
-        """The publisher for the token whose secret has this digest. Creates it if there is none."""
+        """The publisher for the token whose secret has this digest. Creates it if there is none. Listen to it before the next call."""
         topic = token_topic(secret_digest)
         publisher = self._publishers.get(topic.name)
         if publisher is None:
+            if len(self._publishers) >= self._trim_at:
+                self.sweep(0.0, keep_s=-math.inf)
+                self._trim_at = len(self._publishers) + MAX_NEW
             publisher = self._publishers[topic.name] = TokenPublisher(topic, self._index(), (), encode_entry)
             self._dependents.note(publisher, (topic.name,))
             self._renew(publisher, publisher.index, is_new=True)
@@ -55,12 +62,12 @@ class TokenTopics:
         for publisher in self._dependents.of(keys):
             self._renew(publisher, index, is_new=keys is None)
 
-    def sweep(self, now: float) -> None:
-        """Drops publishers that had no watcher for ``KEEP_S``."""
+    def sweep(self, now: float, keep_s: float = KEEP_S) -> None:
+        """Drops publishers that had no watcher for ``keep_s``."""
         for name, publisher in tuple(self._publishers.items()):
             if publisher.watched:
                 self._idle_since.pop(name, None)
-            elif now - self._idle_since.setdefault(name, now) >= KEEP_S:
+            elif now - self._idle_since.setdefault(name, now) >= keep_s:
                 publisher.cancel_expiry()
                 self._dependents.remove(publisher)
                 del self._publishers[name], self._idle_since[name]

@@ -2,6 +2,7 @@
 
 ``servicer``        CatalogStreamService: writes, watches and barriers
 ``results``         the results of the writes on one stream
+``backlog``         stops reading a stream whose answers or requests wait
 ``reports``         when each Watch stream is told how fresh the server is
 ``wakes``           lets only a few Watch streams send in each turn of the event loop
 ``key_line``        lets barriers and discovery pass thousands of subscriptions of keys

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import Final
+from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import Waiter
+from rostra.catalog.streams.backlog import Backlog
 from rostra.common.rpc.status import detail_from_error
 from rostra.v1 import catalog_stream_pb2
 
@@ -30,6 +31,10 @@ class StreamWrite:
         self._sequence = sequence
         self.waiter: Waiter | None = None
 
+    def waits_in(self, task: asyncio.Task[Any], write: catalog_stream_pb2.Write) -> None:
+        """Counts a write that waits in a task, where the limits of the command writer do not apply."""
+        self._results.backlog.add_task(task, write.ByteSize())
+
     def end(self, outcome: CommandOutcome) -> None:
         """Completes the write with its log index, or with an error."""
         if outcome.error is None:
@@ -37,7 +42,7 @@ class StreamWrite:
             result = catalog_stream_pb2.WriteResult(sequence=self._sequence, index=outcome.index, watch_told=told)
         else:
             result = catalog_stream_pb2.WriteResult(sequence=self._sequence, error=detail_from_error(outcome.error))
-        self._results.end(self, result)
+        self._results.end(self, result, 0 if outcome.error is None else result.ByteSize())
 
 
 class StreamResults:
@@ -50,6 +55,7 @@ class StreamResults:
     def __init__(self, leave: Callable[[Waiter], None], tell_watch: Callable[[int], bool]) -> None:
         self._leave = leave
         self.tell_watch = tell_watch
+        self.backlog = Backlog()
         self._under_way: dict[StreamWrite, None] = {}
         self._results: list[catalog_stream_pb2.WriteResult] = []
         self._changed = asyncio.Event()
@@ -58,11 +64,14 @@ class StreamResults:
 
     @property
     def is_full(self) -> bool:
-        """Whether the stream has ``MAX_WRITES`` pending writes."""
-        return len(self._under_way) >= MAX_WRITES
+        """Whether the stream has ``MAX_WRITES`` pending writes, or a full backlog."""
+        return len(self._under_way) >= MAX_WRITES or self.backlog.is_full
 
     async def room(self) -> None:
-        """Waits until a write completes."""
+        """Waits until the backlog has room, or else until a write completes."""
+        if self.backlog.is_full:
+            await self.backlog.room()
+            return
         self._has_room.clear()
         await self._has_room.wait()
 
@@ -72,10 +81,11 @@ class StreamResults:
         self._under_way[write] = None
         return write
 
-    def end(self, write: StreamWrite, result: catalog_stream_pb2.WriteResult) -> None:
-        """Removes a pending write, and queues its result."""
+    def end(self, write: StreamWrite, result: catalog_stream_pb2.WriteResult, text_bytes: int) -> None:
+        """Removes a pending write, and queues its result. ``text_bytes`` is the size of its error."""
         self._under_way.pop(write, None)  # a cancelled task may end its write after ``leave``
         self._results.append(result)
+        self.backlog.add_answer(text_bytes)
         self._changed.set()
         self._has_room.set()
 
@@ -92,6 +102,7 @@ class StreamResults:
             self._changed.clear()
             await self._changed.wait()
         results, self._results = self._results, []
+        self.backlog.sent()
         return results
 
     def leave(self) -> None:

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Iterator, Sequence
 from contextlib import aclosing
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -21,6 +21,7 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.token_topics import TokenPublisher
 from rostra.catalog.serving.token_watches import SendTokens, StreamTokens, TokenWatches
 from rostra.catalog.serving.write_service import ClientWrites
+from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.key_line import KeyLine
 from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.questions import Questions
@@ -38,7 +39,8 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.keys import key_bytes, rule_name
 from rostra.common.model.proto import topic_from_proto
-from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
+from rostra.common.model.secret import bounded_secret
+from rostra.common.model.topics import KEY_KINDS, KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.role_clients.streams import in_groups
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hello import check_hello, make_hello
@@ -51,6 +53,7 @@ from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
 from rostra.common.views.publisher import Feed
 from rostra.common.views.session import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
+from rostra.common.views.topic_resolver import MAX_NAME
 from rostra.errors import BadRequest, Busy, NoPath, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
@@ -64,6 +67,8 @@ MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of answers to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
 CONFIRM_S: Final = 0.8
 """How long the opening of a stream waits for the leader. The client waits a second for the Hello."""
+
+M = TypeVar("M", catalog_stream_pb2.Write, catalog_stream_pb2.Subscribe)
 
 _KEY_KINDS: Final = frozenset(kind.value for kind in KEYS_AND_SESSIONS)
 _CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in Consistency}}
@@ -217,7 +222,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     if caller is not None:
                         self._start_write(write, pending, stream_tasks, caller)
                     else:
-                        stream_tasks.start(self._start_write_later(write, pending, stream_tasks), "catalog: write with an unknown token")
+                        later = self._start_write_later(_apart(write), pending, stream_tasks)
+                        pending.waits_in(stream_tasks.start(later, "catalog: write with an unknown token"), write)
                     if time_slice.is_over():
                         await time_slice.next()
         finally:
@@ -268,7 +274,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 pending.waiter = self._writes.start(admitted, tell, request_id=request_id, timeout_s=timeout_s, trace=trace, author=author)
             else:
                 answer = self._client_writes.answer(command, caller, author, request_id, timeout_s, tell, trace)
-                stream_tasks.start(answer, "catalog: write without right")
+                pending.waits_in(stream_tasks.start(answer, "catalog: write without right"), write)
         except RostraError as error:
             if trace:
                 begin("catalog", "write", trace).end(kind_of(error))
@@ -336,6 +342,10 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     case _:
                         pass  # content of a newer version
                 self._wakes.hurry(watch.changed)
+                watch.backlog.add_answer(request.ByteSize())  # a refusal may keep all of its request
+                if watch.backlog.is_full:
+                    watch.changed.set()
+                    await watch.backlog.room()
         finally:
             watch.end(None)
 
@@ -346,7 +356,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._wakes.hurry(watch.changed)
 
     def _subscribe(self, watch: _Watch, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
-        secret = request.token or TOKEN.get() or ANONYMOUS_SECRET
+        secret = bounded_secret(request.token or TOKEN.get() or ANONYMOUS_SECRET)
         try:
             self._check_datacenter(request.datacenter)
             topic = _topic(request.topic)
@@ -362,7 +372,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         caller = self._access.caller_now(secret)
         if caller is None:
             watch.coming.add(request.subscription)
-            stream_tasks.start(self._subscribe_later(watch, request, topic, secret), "catalog: subscription with an unknown token")
+            later = self._subscribe_later(watch, _apart(request), topic, secret)
+            watch.backlog.add_task(stream_tasks.start(later, "catalog: subscription with an unknown token"), request.ByteSize())
         else:
             self._open(watch, request, topic, secret, caller)
 
@@ -490,6 +501,7 @@ class _Watch:
         self.place: Place | None = None
         self.doubts = 0
         self.changed = asyncio.Event()
+        self.backlog = Backlog()
         self.session = WatchSession(partial(wakes.wake, self.changed), prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         self.listener = Listener(self.session.tell_contact)
         self.tokens = StreamTokens(token_watches, partial(wakes.wake, self.changed))
@@ -516,10 +528,12 @@ class _Watch:
 
     def turn(self) -> Sequence[Send | SendTokens]:
         """The messages to send now. Tokens come first, so that no barrier passes a change of rights."""
-        if (tokens := self.tokens.turn()) is None:
-            return self.session.turn()
-        self.session.sent += 1
-        return (tokens, *self.session.turn()) if self.tokens.is_quiet else (tokens,)
+        if (tokens := self.tokens.turn()) is not None:
+            self.session.sent += 1
+            if not self.tokens.is_quiet:
+                return (tokens,)
+        self.backlog.sent()
+        return self.session.turn() if tokens is None else (tokens, *self.session.turn())
 
     def close(self) -> None:
         """Ends all subscriptions."""
@@ -536,6 +550,7 @@ class _Watch:
 
     def note(self, number: int, topic: Topic, secret: str, publisher: TokenPublisher, check_again: Callable[[_Watch, str], None]) -> None:
         """Notes the token of a subscription. ``check_again`` is called when its rights change."""
+        self.forget(number)
         token = self._tokens.get(secret)
         if token is None:
             token = self._tokens[secret] = _WatchToken({}, publisher.listen(lambda: check_again(self, secret)))
@@ -599,6 +614,13 @@ def _in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterato
             yield catalog_stream_pb2.WatchResponse(batch=catalog_stream_pb2.WatchResponses(responses=group))
 
 
+def _apart(message: M) -> M:
+    """A copy of a part of a batch. The part itself would keep the whole batch in memory."""
+    copy = type(message)()
+    copy.CopyFrom(message)
+    return copy
+
+
 def _command(write: catalog_stream_pb2.Write) -> tuple[Command, bytes]:
     """The command and the request ID of a write."""
     return command_from_proto(write.command), write.header.request_id or write.command.request_id
@@ -609,6 +631,8 @@ def _topic(message: catalog_stream_pb2.Topic) -> Topic:
     named = topic.kind not in (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SESSIONS, TopicKind.QUERIES)
     if named != bool(message.name) and topic.kind not in (TopicKind.KEYS, TopicKind.KEY_NAMES, TopicKind.ACCESS):
         raise BadRequest("topic.name is required" if named else "topic.name must be empty for a list", field="topic.name")
+    if len(topic.name) > 2 * MAX_NAME and topic.kind not in KEY_KINDS:  # a hub sends lower case, which can double the length
+        raise BadRequest(f"topic.name is too long (limit: {2 * MAX_NAME} characters)", field="topic.name")
     return topic
 
 

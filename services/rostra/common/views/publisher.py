@@ -20,6 +20,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from rostra.common.model.topics import Entry, Topic
+from rostra.common.views.view import name_bytes
 
 MAX_RING_DELTAS: Final = 2048
 """Maximum number of deltas in the ring, and of entries whose last change is remembered."""
@@ -33,6 +34,8 @@ MAX_PART_ENTRIES: Final = 128
 """Maximum number of entries that are encoded at once. This takes about a millisecond."""
 ITEM_BYTES: Final = 200
 """Memory for an entry or a delta without its bytes. The value of an entry belongs to the state."""
+TOPIC_BYTES: Final = 1024
+"""Memory for a publisher without entries."""
 
 _index: Final = attrgetter("index")
 
@@ -94,6 +97,7 @@ class Publisher(_Watched):
         super().__init__()
         self.topic = topic
         self.hides = False
+        self._own_size = TOPIC_BYTES + name_bytes(topic)
         self._encode = encode
         self._ring_deltas = ring_deltas
         self._ring_bytes = ring_bytes
@@ -116,7 +120,7 @@ class Publisher(_Watched):
     def size(self) -> int:
         """About how many bytes of memory the publisher takes."""
         items = len(self._entries) + len(self._ring) + len(self._latest)
-        return ITEM_BYTES * items + self._ring_size + self._encoded_size + self._latest_size
+        return self._own_size + ITEM_BYTES * items + self._ring_size + self._encoded_size + self._latest_size
 
     def publish(self, index: int, entries: Iterable[Entry]) -> None:
         """Publishes the changes at ``index``, which must be higher than before. An entry without value is deleted, any other is inserted or
@@ -252,6 +256,7 @@ class Audience(_Watched):
 
     def close(self) -> None:
         self._leave()
+        del self._leave  # breaks a reference cycle, so that the origin does not wait for the garbage collector
 
 
 Feed: TypeAlias = Publisher | Audience

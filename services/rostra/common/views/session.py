@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Topic
 from rostra.common.views.publisher import EncodedDelta, EncodedPart, Feed, Publisher, Snapshot
+from rostra.common.views.view import name_bytes
 from rostra.errors import Busy, RostraError, Unsupported
 
 UNASKED = 0
@@ -33,6 +34,8 @@ UNASKED = 0
 
 MAX_SUBSCRIPTIONS = 65_536
 """Maximum number of topics of keys and sessions on one stream, and of other topics. A further one is refused with ``Busy``."""
+MAX_LONG_NAME_BYTES = 32 * 1024 * 1024
+"""The same for the memory of their long names. A topic with a short name is never refused because of these."""
 TURN_PARTS = 32
 TURN_BYTES = 8 * 1024
 """A turn takes no further part from a line of snapshots after the first of both limits."""
@@ -89,11 +92,11 @@ class _Line:
     """The topics of one limit. ``waiting`` are those that need a snapshot, or more parts of it. ``in_flight`` are the bytes of
     snapshots that are not confirmed, and ``unasked`` those of them for which no receipt was asked yet."""
 
-    __slots__ = ("count", "in_flight", "name", "unasked", "waiting")
+    __slots__ = ("count", "in_flight", "long_name_bytes", "name", "unasked", "waiting")
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.count = self.in_flight = self.unasked = 0
+        self.count = self.long_name_bytes = self.in_flight = self.unasked = 0
         self.waiting: OrderedDict[int, _WatchedTopic] = OrderedDict()
 
 
@@ -157,7 +160,11 @@ class WatchSession:
         if line.count >= MAX_SUBSCRIPTIONS:
             self.refuse(number, Busy(f"a server watches at most {MAX_SUBSCRIPTIONS} {line.name} for one process"))
             return False
+        if line.long_name_bytes + name_bytes(feed.topic) > MAX_LONG_NAME_BYTES:
+            self.refuse(number, Busy(f"the long names of the {line.name} that one process watches take too much memory at the server"))
+            return False
         line.count += 1
+        line.long_name_bytes += name_bytes(feed.topic)
         forget = feed.listen(lambda: self._mark(number))
         subscription = self._subscriptions[number] = _WatchedTopic(feed, line, forget, may_share=may_share and number != 0)
         if resume_index is not None and feed.catch_up(resume_index) is not None:
@@ -192,6 +199,7 @@ class WatchSession:
         if subscription is not None:
             subscription.forget()
             subscription.line.count -= 1
+            subscription.line.long_name_bytes -= name_bytes(subscription.feed.topic)
             subscription.line.waiting.pop(number, None)
             self._dirty.pop(number, None)
             self._recovering.pop(number, None)
@@ -205,7 +213,7 @@ class WatchSession:
 
     def refuse(self, number: int, error: RostraError) -> None:
         """Tells the watcher that a subscription is refused."""
-        self.answer(SendEnded(number, error))
+        self.answer(SendEnded(number, error.with_traceback(None)))  # its frames have the whole batch of requests
 
     def answer_barrier(self, barrier: int, index: int, error: RostraError | None = None) -> None:
         """Answers a barrier in one of the next turns. Everything up to ``index`` must have been published before this call."""

@@ -14,14 +14,14 @@ from rostra.common.model.catalog import Node
 from rostra.common.model.topics import NAMED, NO_NAME, NODES, SERVICES, Topic, TopicKind, for_older_server, node_key
 from rostra.common.views.subscriptions.subscription import TopicSubscription
 from rostra.common.views.subscriptions.table import Subscriptions
-from rostra.common.views.view import View
+from rostra.common.views.view import View, name_bytes
 
 MAX_ABSENT: Final = 1024
 """Maximum number of empty views for each list. When it is reached, all are dropped."""
 MAX_LISTS: Final = 64
 """Maximum number of lists that have empty views."""
 MAX_NAME: Final = 65_536
-"""A longer name is not sent to the server."""
+"""A longer name is not sent to the server. No name of over 1,024 characters can be registered, but a backup of Consul may have one."""
 
 _UUID = re.compile(r"[0-9a-fA-F]{8}-([0-9a-fA-F]{4}-){3}[0-9a-fA-F]{12}")
 
@@ -123,7 +123,9 @@ class _Absent:
             self._as_of = as_of
         view = self._views.get(topic)
         if view is None:
-            view = self._views[topic] = View(topic)
+            view = View(topic)
             view.load(*as_of, ())
+            if not name_bytes(topic):
+                self._views[topic] = view
         view.hides = self.list.view.hides  # a hidden name looks like one that does not exist
         return view

@@ -20,6 +20,9 @@ from rostra.common.model.topics import Entry, Topic, Value, weight
 MAX_MEMOS: Final = 256
 """Maximum number of results that ``memo`` caches for a view. When it is reached, all are dropped."""
 
+SHORT_NAME: Final = 256
+"""A name up to this length is a part of the fixed cost of its topic."""
+
 T = TypeVar("T")
 
 _LOADS: Final = itertools.count(1)
@@ -208,6 +211,11 @@ class View:
         """Calls the listeners. Without a change, this tells them that the view may be read again."""
         for listener in tuple(self._listeners):
             listener()
+
+
+def name_bytes(topic: Topic) -> int:
+    """About how many bytes of memory a long name takes, with its copies; 0 for a short one. A caller can ask for any name."""
+    return 0 if len(topic.name) <= SHORT_NAME else 2 * len(topic.name) * (1 if topic.name.isascii() else 4)
 
 
 def size_of(views: Iterable[View]) -> int:

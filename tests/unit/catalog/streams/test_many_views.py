@@ -223,7 +223,7 @@ async def test_large_snapshots_arrive_through_the_window_and_what_the_server_kee
     hub, before = add_hub(leader), publications.open(NODES).size
     assert len(await read(hub, keys_topic(b"app/"))) == 30
     await read(hub, NODES)
-    assert publications.size == publications.open(NODES).size > before
+    assert publications.size - publisher.TOPIC_BYTES == publications.open(NODES).size > before, "the keys are not copied"
 
 
 async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader: World) -> None:
@@ -249,3 +249,17 @@ async def test_watchers_that_were_woken_together_find_their_views_again(leader: 
     assert hub.stats()["views"]["topics"] == "40"
     hub._subscriptions.sweep(0.0)
     assert int(hub.stats()["views"]["topics"]) < 40
+
+
+async def test_long_names_count_as_bytes_of_views(leader: World, add_hub: AddHub) -> None:
+    hub = add_hub(leader, limits=HubLimits(view_bytes=100_000))
+    for number in range(20):
+        await read(hub, key_topic(b"%d" % number + b"x" * 10_000))
+    assert 0 < int(hub.stats()["views"]["topics"]) <= 5
+
+
+async def test_texts_that_are_too_long_for_a_token_do_not_end_the_stream(guarded: World, add_hub: AddHub) -> None:
+    hub = add_hub(guarded, down_policy=DownPolicy.KEEP)
+    await read(hub, NODES)
+    found = await asyncio.gather(*(hub.callers.rights(f"{number}{'x' * 60_000}") for number in range(200)), return_exceptions=True)
+    assert ({str(each) for each in found}, hub.stats()["views"]["reconnects"]) == ({"ACL not found"}, "0")

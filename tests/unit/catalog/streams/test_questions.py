@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.streams.questions import MAX_ENTRIES
-from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, RemoveAccess, Link, Policy, SetAccess, Token, digest
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, AccessKind, Link, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency

@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.views.subscriptions.subscription import TopicSubscription
-from rostra.common.views.view import View
+from rostra.common.views.view import View, name_bytes
 
 MAX_MISSING: Final = 1024
 """Most names without entries that are kept, and most that repeated reads subscribe between two sweeps."""
@@ -51,8 +51,10 @@ class Kept:
 
     def put(self, subscription: TopicSubscription) -> None:
         """Adds a view that is not here."""
-        size = KEPT_OVERHEAD + subscription.view.size
+        size = KEPT_OVERHEAD + name_bytes(subscription.topic) + subscription.view.size
         if not len(subscription.view):
+            if name_bytes(subscription.topic):  # the limit of these counts no bytes
+                return
             self._missing[subscription.topic] = (subscription, 0)
             if len(self._missing) > MAX_MISSING:
                 self._missing.popitem(last=False)

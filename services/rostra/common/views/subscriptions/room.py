@@ -13,7 +13,7 @@ from typing import Final
 from rostra.common.model.topics import ENTRY_BYTES, KEYS_AND_SESSIONS, NAMED, Entry, Topic, TopicKind, weight
 from rostra.common.views import metrics
 from rostra.common.views.subscriptions.subscription import TopicSubscription
-from rostra.common.views.view import size_of
+from rostra.common.views.view import name_bytes, size_of
 from rostra.errors import Busy
 
 UNREAD_S: Final = 2.0
@@ -47,18 +47,19 @@ class Room:
         self._view_bytes = view_bytes
         self._room = {True: view_bytes, False: view_bytes}
         """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""
-        self._refused: dict[Topic, tuple[float, str]] = {}
+        self._refused: dict[int, tuple[float, str]] = {}
+        """By the hash of the topic, because its name may be what there was no room for."""
 
     def size(self, *, of_keys: bool) -> int:
         return _size(self._alike(of_keys=of_keys))
 
     def note_refusal(self, topic: Topic, error: Busy, now: float) -> None:
         """Makes ``admit`` repeat the error for ``REFUSED_S``."""
-        self._refused[topic] = (now + REFUSED_S, str(error))
+        self._refused[hash(topic)] = (now + REFUSED_S, str(error))
 
     def admit(self, topic: Topic, now: float) -> None:
         """Raises ``Busy`` if there was no room for the topic lately."""
-        if self._refused and now < (refused := self._refused.get(topic, (now, "")))[0]:
+        if self._refused and now < (refused := self._refused.get(hash(topic), (now, "")))[0]:
             raise Busy(refused[1], retry_after_s=refused[0] - now)
 
     def make_place(self) -> None:
@@ -70,7 +71,7 @@ class Room:
         """Releases the topics that are idle, and counts the others again."""
         for subscription in [each for each in self._topics.values() if not each.pins and now - each.last_used >= idle_s]:
             self._release(subscription)
-        self._refused = {topic: refused for topic, refused in self._refused.items() if now < refused[0]}
+        self._refused = {key: refused for key, refused in self._refused.items() if now < refused[0]}
         self._pinned, self._pinned_before = 0, self._pinned
         self._trim()
         for of_keys in self._room:
@@ -126,4 +127,4 @@ class Room:
 
 
 def _size(subscriptions: Sequence[TopicSubscription]) -> int:
-    return size_of(each.view for each in subscriptions) + sum(each.parts_size for each in subscriptions)
+    return size_of(each.view for each in subscriptions) + sum(each.parts_size + name_bytes(each.topic) for each in subscriptions)

@@ -21,7 +21,7 @@ from rostra.common.views.subscriptions.kept import MAX_MISSING, Kept
 from rostra.common.views.subscriptions.outbox import Outbox
 from rostra.common.views.subscriptions.room import UNREAD_S, Room
 from rostra.common.views.subscriptions.subscription import EVERYTHING, TopicSubscription
-from rostra.common.views.view import View
+from rostra.common.views.view import View, name_bytes
 from rostra.errors import Busy, PermissionDenied, Resync
 
 QUESTIONS: Final = 2
@@ -265,7 +265,7 @@ class Subscriptions:
         size = sum(map(weight, entries))
         subscription.parts += entries
         subscription.parts_size += size
-        self._room.grew(subscription, size)
+        self._room.grew(subscription, size + name_bytes(subscription.topic))
         return None if part.more or not subscription.number else self._load(subscription, part)
 
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
