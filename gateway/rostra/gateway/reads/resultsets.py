@@ -31,6 +31,11 @@ MAX_RESULT_SETS: Final = 4096
 MAX_BYTES: Final = 64 * 1024 * 1024
 """Bytes of answers kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the answer has changed."""
 
+LONG_KEY: Final = 1024
+MAX_KEY_BYTES: Final = 16 * 1024 * 1024
+"""Bytes of the names, tags and filters of all result sets in which these are longer than ``LONG_KEY``. Beyond this, the oldest of them is
+forgotten."""
+
 SHARED_BYTES: Final = 8192
 """From this length on, equal answers of different reads are kept once: those for tokens that see the same."""
 MAX_LENGTHS: Final = 256
@@ -92,6 +97,7 @@ class ResultSet:
         "encoded_responses",
         "in_progress",
         "index",
+        "key_bytes",
         "views_index",
     )
 
@@ -126,6 +132,8 @@ class ResultSet:
         self.in_progress: asyncio.Future[None] | None = None
         """Set while the answer is rendered in slices, and done at the end of that."""
         self._pretty: bytes | None = None
+        self.key_bytes = 0
+        """Size of what the read asks for, if that is long."""
 
     def refresh(self, views: Sequence[View]) -> ResultSet:
         """Brings body and index up to date with the views. Costs next to nothing if the views are unchanged."""
@@ -251,6 +259,8 @@ class ResultSets:
         """Bytes that each result set holds, in order of the last growth."""
         self._kept_bytes = 0
         self._by_length: dict[int, ResultSet] = {}
+        self._long_keys: dict[Hashable, None] = {}
+        self._key_bytes = 0
 
     def __len__(self) -> int:
         return len(self._sets)
@@ -260,16 +270,28 @@ class ResultSets:
         found = self._sets.get(key)
         if found is None:
             found = self._sets[key] = ResultSet(render, self._on_growth, signal, since)
+            if (size := len(repr(key))) > LONG_KEY:
+                found.key_bytes, self._long_keys[key] = size, None
+                self._key_bytes += size
+                while self._key_bytes > MAX_KEY_BYTES:
+                    self._forget(next(iter(self._long_keys)))
             if len(self._sets) > self._limit:
-                self._drop_body(self._sets.popitem(last=False)[1])
+                self._forget(next(iter(self._sets)))
         else:
             self._sets.move_to_end(key)
         return found
 
+    def _forget(self, key: Hashable) -> None:
+        results = self._sets.pop(key)
+        if results.key_bytes:
+            del self._long_keys[key]
+            self._key_bytes -= results.key_bytes
+        self._drop_body(results)
+
     def _on_growth(self, results: ResultSet) -> None:
         if len(results.body) >= SHARED_BYTES:
             self._share(results)
-        size = results.kept_bytes
+        size = results.kept_bytes + results.key_bytes  # one that was forgotten gets here too, while its request lasts
         self._kept_bytes += size - self._kept.pop(results, 0)
         self._kept[results] = size
         while self._kept_bytes > self.max_bytes and len(self._kept) > 1:

@@ -11,5 +11,6 @@
 ``door``         state that all connections share
 ``bursts``       spreads thousands of blocking queries over many turns of the loop
 ``clients``      the limits on the connections of one address
+``long_queries`` the limit on the memory of blocking queries with long heads
 ``request_log``  logs each answered request
 """

@@ -40,6 +40,7 @@ class Cycle(Reply):
         "_is_whole",
         "_view_read",
         "awaits_continue",
+        "excess_bytes",
         "is_from_memo",
         "is_started",
         "logged",
@@ -54,6 +55,7 @@ class Cycle(Reply):
         self.ready = ready
         self.streams_body = head.route is not None and head.route.streams_body
         self.awaits_continue = False
+        self.excess_bytes = 0
         self.is_from_memo = False
         self.is_started = False
         self.logged: StartedRequest | None = None
@@ -69,8 +71,8 @@ class Cycle(Reply):
     # The body
 
     def take(self, part: bytes, *, is_last: bool = False) -> None:
-        """Takes a part of the body. Drops it if the request is answered already."""
-        if not self.has_begun:
+        """Takes a part of the body. Drops it if the request is answered already, or is a GET, which may wait for minutes."""
+        if part and not self.has_begun and self.head.method != "GET":
             self._body += part
         self._is_whole = is_last
         if self._arrived is not None:

@@ -50,7 +50,7 @@ class Member(Protocol):
 
     def hand_over(self) -> bool: ...
 
-    def close(self) -> None: ...
+    def give_up(self) -> None: ...
 
 
 class Door:
@@ -81,6 +81,8 @@ class Door:
         self.commands = CommandBatch(writer, self.spawn)
         self.parking = Parking(reads, self.spawn)
         self.bursts = Bursts()
+        self.excess_bytes = 0
+        """Of all blocking queries in progress; see ``long_queries``."""
         self.request_log = RequestLog()
         self.answered = dict.fromkeys(metrics.WAYS, 0)
         """Requests answered in each way since the last sweep, which adds them to the metrics."""
@@ -163,14 +165,15 @@ class Door:
 
     async def stop(self, *, has_successor: bool = False) -> None:
         """Closes all connections. For ``drain_s``, requests on keep-alive connections are still answered, with ``Connection: close``,
-        because a request that is on its way would otherwise be lost. Then answers in progress may finish within ``STOP_S``.
+        because a request that is on its way would otherwise be lost. Then answers in progress may finish within ``STOP_S``,
+        and all other requests get an error.
         ``has_successor``: another gateway serves the port, so blocking queries are answered too, and their clients ask that one."""
         self.is_closing = True
         await self._await_end(self._connections, HAND_OVER_S if has_successor else self._drain_s)
         busy = [each for each in tuple(self._connections) if (each.hand_over() if has_successor else each.finish())]
         await self._await_end(busy, STOP_S)
         for connection in tuple(self._connections):
-            connection.close()
+            connection.give_up()
         for task in tuple(self._tasks):
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)

@@ -13,13 +13,15 @@ from typing import Final, cast
 
 import httptools
 
+from rostra.common.accepting import has_unread_bytes
 from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import CLOSES, KEEPS, KEEPS_OLD, Answer, error_answer, text_answer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head, escape_line
+from rostra.gateway.server import long_queries
 from rostra.gateway.server.bursts import MAX_BYTES
-from rostra.gateway.server.clients import TOO_MANY, Use
+from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
 from rostra.gateway.server.cycle import Cycle
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.memo import MISSES, TRY_EVERY
@@ -38,6 +40,8 @@ HALF_OPEN_S: Final = 10.0
 BEGINNING: Final = b"HTTP/1.1 "
 PROBE_S: Final = 0.005
 """Time between the first two bytes of a probe. It doubles with each further one."""
+STOPS: Final = text_answer(503, "The agent is stopping")
+STOPS_IN_WRITE: Final = text_answer(500, "The agent is stopping; the write may or may not have been applied")
 NO_QUEUE: Final[deque[Cycle]] = deque(maxlen=0)
 """Shared by all connections without a queued request, because a deque takes most of a KiB."""
 
@@ -69,6 +73,7 @@ class HttpProtocol(asyncio.Protocol):
         # The requests
         self._current: Cycle | None = None
         self._queue = NO_QUEUE
+        self._excess_bytes = 0
         self._is_starting = False
         self._sent_ahead = 0
         """Bytes of the current answer that were sent before it was known."""
@@ -104,6 +109,7 @@ class HttpProtocol(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self.door.leave(self)
+        self._count_excess(-self._excess_bytes)
         if self._held:
             self.door.bursts.forget(self._take_held)
         if self._current is not None:
@@ -113,12 +119,25 @@ class HttpProtocol(asyncio.Protocol):
 
     def finish(self) -> bool:
         """Ends the connection. Returns True if it ends only after the answer that a handler is making."""
+        self._take_held()
         current = self._current
         if current is None or not current.is_started or current.is_stream or current.is_read:
-            self.close()
+            self.give_up()
             return False
         current.connection = CLOSES
         return True
+
+    def give_up(self) -> None:
+        """Ends the connection now, because the door closes. The current request gets an error, unless its answer has begun."""
+        current = self._current
+        if current is not None and not self.transport.is_closing():
+            metrics.REFUSED.labels("stopping").inc()
+            if not current.has_begun:
+                current.cancel()
+                may_have_written = current.is_started and current.head.method != "GET"
+                self._current = Cycle(self, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
+                self._current.start()
+        self.close()
 
     def hand_over(self) -> bool:
         """As ``finish``, but every request gets its answer. A blocking query gets it now, as if its time were up."""
@@ -342,6 +361,11 @@ class HttpProtocol(asyncio.Protocol):
                 raise Refused("connections", 429, use).of(head.headers)
             self.use = use
         door, route, cycle = self.door, head.route, Cycle(self, head, connection, is_old=is_old)
+        if head.parameters and not head.parameters.isdisjoint(WAITING) and (excess := long_queries.excess_bytes(head)):
+            if door.excess_bytes + excess > long_queries.MAX_BYTES:
+                raise Refused("blocked_bytes", 429, long_queries.TOO_LONG).of(head.headers)
+            cycle.excess_bytes = excess
+            self._count_excess(excess)
         limit = BodyLimit(door.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(door.limits)
         self._body_limit, length = limit, int(head.headers.get("content-length", "0"))
         if limit is not None and length > limit.max_bytes:
@@ -355,6 +379,10 @@ class HttpProtocol(asyncio.Protocol):
             if waits or limit is None:  # the body will not come, or may have any length
                 self._lingers, cycle.connection = True, CLOSES
         return cycle
+
+    def _count_excess(self, size: int) -> None:
+        self._excess_bytes += size
+        self.door.excess_bytes += size
 
     def _begin(self, cycle: Cycle) -> None:
         if cycle.head.url and self.door.request_log.is_enabled():
@@ -413,6 +441,8 @@ class HttpProtocol(asyncio.Protocol):
             return
         self._is_active = True
         done.release()
+        if done.excess_bytes:
+            self._count_excess(-done.excess_bytes)
         self.door.answered["memo" if done.is_from_memo and done.is_read else done.way] += 1
         if done.logged is not None:
             self.door.request_log.add(done.logged, start, self._client, done.trace)
@@ -455,20 +485,23 @@ class HttpProtocol(asyncio.Protocol):
         self._advance()
 
     def sweep(self, now: float) -> None:
-        """Ends the connection if it has been in one state for longer than the limit of that state. Called about once a second."""
+        """Ends the connection if it has been in one state for longer than the limit of that state. Called about once a second. The time in
+        which the client waits for this process does not count."""
         limits = self.door.limits
         if self._writable is not None:
             limit_s, ended = limits.write_timeout_s, ("write_timeout", 0, "")
+        elif self._held or self._is_read_paused:
+            self._quiet_since = 0.0
+            return
         elif self._in_message and self._receiving is None:
             limit_s, ended = limits.header_timeout_s, ("header_timeout", 408, "The head of the request took too long")
-        elif self._in_message and self._body_limit is None and self._is_read_paused:
-            return  # the server is slow, not the client
         elif self._in_message:
             limit_s, ended = limits.body_timeout_s, ("body_timeout", 408, "The body of the request took too long")
         elif self._current is None:
             limit_s, ended = limits.idle_timeout_s, ("idle_timeout", 0, "")
             if self.door.clients.is_surplus(self.peer, self.use, limits):
-                limit_s = min(limit_s, limits.header_timeout_s)  # without a 429, which would seem to answer the next request
+                # Without a 429, which would seem to answer the next request.
+                limit_s, ended = min(limit_s, limits.header_timeout_s), ("connections", 0, "")
             if self._is_active:
                 self._quiet_since, self._is_active = now, False
         else:
@@ -476,11 +509,16 @@ class HttpProtocol(asyncio.Protocol):
         if not self._quiet_since:
             self._quiet_since = now
         elif now - self._quiet_since >= limit_s:
-            why, status, text = ended
-            if status:
-                self._refuse(why, status, text)
-            elif why == "write_timeout":
-                metrics.REFUSED.labels(why).inc()
-                self.transport.abort()
-            else:
-                self.transport.close()
+            self._time_out(*ended)
+
+    def _time_out(self, why: str, status: int, text: str) -> None:
+        if why == "write_timeout":
+            metrics.REFUSED.labels(why).inc()
+            self.transport.abort()
+        elif self.transport.is_closing() or has_unread_bytes(self.transport):  # the process has not had its turn to read them
+            self._quiet_since = 0.0
+        elif status:
+            self._refuse(why, status, text)
+        else:
+            metrics.REFUSED.labels(why).inc()
+            self.transport.close()

@@ -28,7 +28,7 @@ KEYS: Final = b"/v1/kv/"
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """A full table of prepared reads is emptied."""
 MAX_PREPARED_BYTES: Final = 2048
-"""The read of a longer URL is not kept."""
+"""The read of a request is not kept if its URL and its ``READ_HEADERS`` are longer."""
 READ_HEADERS: Final = ("accept-encoding", "x-consul-namespace", "x-consul-partition")
 """All headers that ``Route.read`` may look at."""
 
@@ -93,7 +93,7 @@ class Router:
         kind, rights = head.route.read_shared_by, request.rights
         place = (head.url, (kind and rights.visible.get(kind)) or rights, *map(head.headers.get, READ_HEADERS))
         read = self.prepared.get(place)
-        if read is None and (read := head.route.read(request)) is not None and len(head.url) <= MAX_PREPARED_BYTES:
+        if read is None and (read := head.route.read(request)) is not None and _size(head) <= MAX_PREPARED_BYTES:
             if len(self.prepared) >= MAX_PREPARED:
                 self.prepared.clear()
             self.prepared[place] = read
@@ -130,6 +130,10 @@ class Router:
         if head.route is None or self._rules.is_blocked(path):
             return None
         return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.answer, head))
+
+
+def _size(head: Head) -> int:
+    return len(head.url) + sum(len(head.headers.get(name, "")) for name in READ_HEADERS)
 
 
 def is_redirected(raw_path: bytes) -> bool:

@@ -162,6 +162,8 @@ async def test_a_door_that_closes_ends_blocking_queries(world: World) -> None:
     index = world.hub.register("n1")
     waiting = await block(world, f"/v1/catalog/nodes?index={index}")
     await world.role.stop()
+    answer = await waiting.receive()
+    assert (answer.status, answer.text, answer.headers["connection"], world.blocked) == (503, "The agent is stopping", "close", 0)
     assert await asyncio.wait_for(waiting.closed(), 60)
 
 

@@ -1,11 +1,15 @@
-"""A burst of blocking queries begins over many turns of the loop, and holds up no other request."""
+"""A burst of blocking queries begins over many turns of the loop, and holds up no other request. No request is lost by waiting."""
 
 from __future__ import annotations
 
 from unittest.mock import Mock
 
+import pytest
+from prometheus_client import REGISTRY
+
 from rostra.gateway.server.bursts import AT_ONCE
 from rostra.gateway.server.protocol import HttpProtocol
+from rostra.gateway.settings import Limits
 from tests.support.waiting import until
 
 from ..conftest import World
@@ -23,6 +27,10 @@ def sending(world: World, data: bytes) -> HttpProtocol:
 
 def statuses(protocol: HttpProtocol) -> list[int]:
     return [int(call.args[0][9:12]) for call in protocol.transport.write.call_args_list]  # type: ignore[attr-defined]
+
+
+def refused(why: str) -> float:
+    return REGISTRY.get_sample_value("rostra_gateway_refused_total", {"why": why}) or 0.0
 
 
 async def test_other_requests_pass_a_burst_and_each_connection_keeps_its_order(world: World) -> None:
@@ -49,3 +57,52 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
     assert protocol._current.has_no_end, "it is parked, and not a task"
     protocol.connection_lost(None)
     assert slots.taken == 0
+
+
+async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: World) -> None:
+    world.role.door.limits = Limits(idle_timeout_s=10.0)
+    burst = [sending(world, WATCH) for _ in range(3 * AT_ONCE)]
+    for each in burst[AT_ONCE:]:
+        for now in (1.0, 100.0, 200.0):
+            each.sweep(now)
+        each.transport.close.assert_not_called()  # type: ignore[attr-defined]
+    await until(lambda: all(statuses(each) == [404] for each in burst))
+    counted = refused("idle_timeout")
+    for each in burst:
+        each.sweep(300.0)
+        each.sweep(310.0)
+        each.connection_lost(None)
+    assert refused("idle_timeout") == counted + len(burst)
+
+
+@pytest.mark.parametrize("begun", [0, 10])
+async def test_a_request_that_came_while_the_process_stood_still_is_answered(world: World, begun: int) -> None:
+    connection = await world.connect()
+    connection.writer.write(OTHER[:begun])
+    await until(lambda: world.role.door.connections == 1)
+    (protocol,) = world.role.door._connections
+    await until(lambda: protocol._in_message == bool(begun))  # type: ignore[attr-defined]
+    protocol.sweep(1.0)
+    connection.writer.write(OTHER[begun:])
+    protocol.sweep(1000.0)
+    assert (await connection.receive()).status == 200
+
+
+async def test_a_request_that_is_not_read_because_of_earlier_ones_is_not_late(world: World) -> None:
+    index, connection = world.hub.register("n1"), await world.connect()
+    connection.writer.write(b"GET /v1/catalog/nodes?index=%d HTTP/1.1\r\nHost: localhost\r\n\r\n" % index + OTHER + OTHER[:10])
+    await until(lambda: world.blocked == 1)
+    (protocol,) = world.role.door._connections
+    protocol.sweep(1.0)
+    protocol.sweep(1000.0)
+    connection.writer.write(OTHER[10:])
+    world.hub.register("n2")
+    assert [(await connection.receive()).status for _ in range(3)] == [200] * 3
+
+
+async def test_queries_get_an_answer_when_the_door_closes_before_their_turn(world: World) -> None:
+    burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * AT_ONCE)]
+    for each in burst:
+        assert not each.finish()
+        assert statuses(each) == [503]
+        each.connection_lost(None)

@@ -368,6 +368,17 @@ async def test_a_write_under_way_is_answered_before_the_door_shuts(world: World)
     await stopping
 
 
+async def test_a_write_that_outlasts_the_door_is_told_that_its_outcome_is_unknown(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.gateway.server.door.STOP_S", 0.0)
+    world.hub.told = []
+    connection = await world.connect()
+    connection.send("PUT", "/v1/kv/k", b"v")
+    await until(lambda: bool(world.hub.told))
+    await world.role.stop()
+    answer = await connection.receive()
+    assert (answer.status, "may or may not have been applied" in answer.text) == (500, True)
+
+
 async def test_a_client_that_vanishes_in_the_middle_leaves_nothing_behind(world: World) -> None:
     for begun in (b"GET /v1/ca", b"PUT /v1/catalog/register HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{"):
         connection = await world.connect()
