@@ -23,6 +23,7 @@ Single modules:
 ``client_tls``      TLS contexts for clients
 ``http_exchange``   an HTTP request and its response, for checks and logins
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder
+``memory_files``    files for secrets, which are in no folder
 ``shared_folder``   where rostra's files are in a data folder of Consul
 ``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
 ``patterns``        regular expressions, with limits

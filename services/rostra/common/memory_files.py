@@ -1,0 +1,30 @@
+"""Files for secrets, for libraries that read them only from a path."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import tempfile
+from collections.abc import Iterator
+from typing import IO, Final
+
+IN_MEMORY: Final = "/dev/shm"  # noqa: S108 - the file has no name there, and only its owner may read it
+
+
+@contextlib.contextmanager
+def memory_file(content: bytes) -> Iterator[str]:
+    """Yields a path at which this process can read ``content``. The file is in no folder, so nothing is left after a crash."""
+    with _unnamed_file() as file:
+        file.write(content)
+        file.flush()
+        yield f"/proc/self/fd/{file.fileno()}"
+
+
+def _unnamed_file() -> IO[bytes]:
+    """A Python that was built for a glibc before 2.27, as that of conda-forge, has no ``memfd_create``. A filter of system calls may
+    refuse it. The folder for temporary files is the last choice, because it may be on a disk."""
+    with contextlib.suppress(AttributeError, OSError):
+        return open(os.memfd_create("rostra"), "wb")
+    with contextlib.suppress(OSError):
+        return tempfile.TemporaryFile(dir=IN_MEMORY)
+    return tempfile.TemporaryFile()
