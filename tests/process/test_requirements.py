@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -30,6 +31,7 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
 ROOT = Path(__file__).parents[2]
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 UV = (sys.executable, "-m", "uv", "--no-progress")
+CONDA = Path(os.environ.get("ROSTRA_CONDA") or Path.home() / ".cache/rostra-conda", "bin", "python")
 APPLICATION = ("fastapi==0.115.6", "uvicorn==0.34.0", "opentelemetry-exporter-otlp==1.38.0", "google-cloud-pubsub==2.33.0")
 """These need a protobuf before 7."""
 EVERY_MODULE = """\
@@ -50,9 +52,9 @@ def must(*command: str | Path, text: str = "") -> str:
     return done.stdout
 
 
-def environment_with(folder: Path, *requirements: str | Path) -> Path:
+def environment_with(folder: Path, *requirements: str | Path, python: str | Path = sys.executable) -> Path:
     """Returns the Python of a new environment."""
-    must(*UV, "venv", f"--python={sys.executable}", folder)
+    must(*UV, "venv", f"--python={python}", folder)
     must(*UV, "pip", "install", f"--python={folder}", "--only-binary=:all:", *requirements)
     return folder / "bin" / "python"
 
@@ -106,8 +108,17 @@ def test_a_secure_cluster_runs_on_the_lowest_bounds(wheel: Path, tmp_path: Path)
     python = environment_with(tmp_path / "lowest", f"{wheel}[{','.join(extras)}]", *pins)
     assert lowest.items() <= versions_in(python).items()
     must(python, "-I", "-Werror", "-c", EVERY_MODULE)
+    run_secure_cluster(python, tmp_path)
 
-    with site_in(tmp_path) as site:  # -init turns on TLS, access control and the encryption of gossip
+
+@pytest.mark.skipif(not CONDA.exists(), reason="needs the Python of conda-forge, from tests/interop/conda/install")
+def test_a_secure_cluster_runs_on_the_python_of_conda_forge(wheel: Path, tmp_path: Path) -> None:
+    """It is built for an old glibc, so it lacks some functions of ``os``."""
+    run_secure_cluster(environment_with(tmp_path / "conda", wheel, python=CONDA), tmp_path)
+
+
+def run_secure_cluster(python: Path, folder: Path) -> None:
+    with site_in(folder) as site:  # -init turns on TLS, access control and the encryption of gossip
         site.program = Program([str(python.with_name("rostra"))])
         server = site.first("server")
         client = site.machine("client").start(f"-invite={server.invite()}").serves()

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.client_tls import client_context
 from rostra.common.config.cipher_suites import openssl_names
+from rostra.common.memory_files import memory_file
 from rostra.common.tls.certificates import Certificates
 from rostra.common.tls.material import Material
 
@@ -97,11 +97,5 @@ def show(context: ssl.SSLContext, material: Material) -> None:
     to files in memory."""
     if not material.chain:
         return
-    chain, key = os.memfd_create("chain", os.MFD_CLOEXEC), os.memfd_create("key", os.MFD_CLOEXEC)
-    try:
-        os.write(chain, material.chain)
-        os.write(key, material.key)
-        context.load_cert_chain(f"/proc/self/fd/{chain}", f"/proc/self/fd/{key}")
-    finally:
-        os.close(chain)
-        os.close(key)
+    with memory_file(material.chain) as chain, memory_file(material.key) as key:
+        context.load_cert_chain(chain, key)

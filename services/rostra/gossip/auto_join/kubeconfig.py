@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from rostra.common.client_tls import client_context
+from rostra.common.memory_files import memory_file
 from rostra.common.model.addresses import host_port
 from rostra.errors import Unavailable
 
@@ -82,10 +83,8 @@ def _token(text: str) -> str:
 
 def _show(tls: ssl.SSLContext, certificate: str, key: str) -> None:
     """OpenSSL takes a key only from a file. This file is in memory."""
-    with open(os.memfd_create("certificate"), "w") as file:
-        file.write(f"{certificate}\n{key}")
-        file.flush()
-        tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
+    with memory_file(f"{certificate}\n{key}".encode()) as path:
+        tls.load_cert_chain(path, password="")
 
 
 def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], folder: Path) -> Mapping[str, str]:
