@@ -105,7 +105,7 @@ class DnsWorkers:
 
     async def _keep(self, number: int) -> None:
         back_off = BackOff(self._rng)
-        command = [sys.executable, "-m", "rostra.cli", "agent", "-roles=dns", f"-config-file={self._file}", *self._upstreams]
+        command = [sys.executable, "-P", "-m", "rostra.cli", "agent", "-roles=dns", f"-config-file={self._file}", *self._upstreams]
         # The file already has the settings that this process got from variables.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(VARIABLE_PREFIX)}
         environment[PARENT_VARIABLE] = environment[WORKER_VARIABLE] = str(os.getpid())
