@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.access_objects import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS, AccessObjects, Kind, Object, objects
 from rostra.cli.flags import Parser, add_server_flags
-from rostra.cli.output import print_json, print_text, visible
+from rostra.cli.output import print_json, print_line, print_text, visible
 from rostra.errors import BadRequest
 
 DELETION = {
@@ -92,7 +92,7 @@ def delete(kind: Kind, arguments: Sequence[str]) -> int:
     found = objects(options, kind)
     key = key_of(options, found, kind)
     found.delete(key)
-    print(f'{kind.name.capitalize()} "{visible(key)}" deleted successfully')
+    print_line(f'{kind.name.capitalize()} "{visible(key)}" deleted successfully')
     return exits.OK
 
 

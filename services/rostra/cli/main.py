@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import HELP_FLAGS, HelpAsked
-from rostra.cli.output import complain, give_up_output
+from rostra.cli.output import complain, give_up_output, print_line, print_text
 from rostra.common.terminal import width
 from rostra.errors import RostraError
 
@@ -197,7 +197,7 @@ def dispatch(arguments: Sequence[str]) -> int:
         return exits.NO_COMMAND
     first, *rest = arguments
     if first in HELP_FLAGS:
-        print(overview())
+        print_line(overview())
         return exits.OK
     if first in ("-v", "-version", "--version"):
         return _run_to_its_end("version", rest)
@@ -229,7 +229,7 @@ def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
     try:
         code = function_of(command)(arguments)
     except HelpAsked as asked:
-        print(asked.parser.format_help(), end="")
+        print_text(asked.parser.format_help())
         return exits.OK
     return code
 
@@ -248,7 +248,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
     if sys.platform != "linux":
         raise RostraError(f"rostra {name}: an agent runs only on Linux; start it in a container, and set CONSUL_HTTP_ADDR to its address")
     if group and any(argument in HELP_FLAGS for argument in arguments):
-        print(f"{_listed(group, COMMANDS)}\n\nAnd the role of that name:\n")
+        print_line(f"{_listed(group, COMMANDS)}\n\nAnd the role of that name:\n")
     if name == "up":
         return function_of(name)(arguments)
     module = importlib.import_module("rostra.agent.main")
@@ -264,7 +264,7 @@ def _no_command(words: Sequence[str], group: Sequence[str], *, asks_for_help: bo
         usage = f"Usage: rostra {written} <subcommand> [options]\n\n{_listed(below, COMMANDS)}"
         if written in SERVERS:
             usage += f"\n\nWith flags, rostra {written} runs the role of that name: rostra {written} -data-dir data"
-        print(usage, file=sys.stdout if asks_for_help else sys.stderr)
+        (print_line if asks_for_help else complain)(usage)
         return exits.OK if asks_for_help else exits.FAILED
     for command in (" ".join(words[:2]), words[0]):
         if command in MISSING:

@@ -1,5 +1,8 @@
 """What a command prints: Consul's tables, byte for byte, in a pipe; the same in colour on a terminal; JSON for programs.
 
+This is the only module of the commands that writes to the standard streams. Names and values come from the network, so on a terminal their
+control characters are shown, not obeyed. A pipe gets them as they are.
+
 Long lines are left to the terminal, so that what it folds can be copied whole. rich costs as much start-up time as the rest of a command
 together, so it is used only for bars.
 """
@@ -68,6 +71,8 @@ def _paint(text: str, colour: str) -> str:
 
 
 def _harmless(text: str) -> str:
+    if text.replace("\n", "").replace("\t", "").isprintable():
+        return text
     return "".join(character if character in "\n\t" else _printable(character) for character in text)
 
 
@@ -81,10 +86,16 @@ def print_text(text: str) -> None:
     sys.stdout.write(_harmless(text) if sys.stdout.isatty() else text)
 
 
+def print_line(text: str = "") -> None:
+    """``print_text`` with a line end."""
+    print_text(f"{text}\n")
+
+
 def print_bytes(data: bytes) -> None:
-    """What a user has stored, as it is."""
+    """Prints what a user has stored, or a log, at once. Only on a terminal are control characters and bytes that are no text escaped."""
     sys.stdout.flush()
-    sys.stdout.buffer.write(data)
+    sys.stdout.buffer.write(_harmless(data.decode(errors="backslashreplace")).encode() if sys.stdout.isatty() else data)
+    sys.stdout.buffer.flush()
 
 
 def can_ask() -> bool:
@@ -94,7 +105,7 @@ def can_ask() -> bool:
 
 def is_agreed(question: str) -> bool:
     """Asks the user; anything but yes is no."""
-    print(f"{question} [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"{_harmless(question)} [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 

@@ -237,3 +237,22 @@ def test_cas_with_index_0_creates_a_key_but_the_index_must_be_given(rostra: Rost
     assert rostra("kv", "put", "-cas", "a", "1").err == "Must specify -modify-index with -cas!\n"
     assert rostra("kv", "put", "-cas", "-modify-index=0", "a", "1").code == exits.OK
     assert [request.query for request in agent.requests] == [{"cas": ["0"]}]
+
+
+def test_a_value_cannot_control_a_terminal_and_a_pipe_gets_its_bytes(agent: FakeAgent) -> None:
+    value = b"\x1b]0;x\x07\xc2\x9b\xff\r\n\t\xc3\xa9"
+    record = {"Key": "k", "Value": b64encode(value).decode(), "Flags": 0, "CreateIndex": 1, "ModifyIndex": 1, "LockIndex": 0}
+    agent.answers["GET /v1/kv/k"] = [record]
+    assert on_terminal(agent, "", "kv", "get", "k")[1] == "\\x1b]0;x\\x07\\x9b\\xff\\r\n\t\xe9\n"
+    command = [sys.executable, "-m", "rostra.cli", "kv", "get", f"-http-addr={agent.address}", "k"]
+    assert subprocess.run(command, capture_output=True, check=True, timeout=60).stdout == value + b"\n"
+
+
+@pytest.mark.parametrize("words", ["catalog services", "catalog services -tags", "catalog datacenters", "maint"])
+def test_other_commands_cannot_control_a_terminal_either(agent: FakeAgent, words: str) -> None:
+    text = "\x1b]0;x\x07"
+    agent.answers["GET /v1/catalog/services"] = {text: [text]}
+    agent.answers["GET /v1/catalog/datacenters"] = [text]
+    agent.answers["GET /v1/agent/checks"] = {f"_service_maintenance:{text}": {"ServiceID": text, "Notes": text}}
+    code, shown = on_terminal(agent, "", *words.split())
+    assert (code, "\\x1b]0;x\\x07" in shown, "\x1b" in shown) == (exits.OK, True, False)

@@ -8,6 +8,7 @@ from typing import Final
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import Api, path_of
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 SLOTS: Final = {
@@ -55,5 +56,5 @@ def run(arguments: Sequence[str]) -> int:
     if kind not in SLOTS:
         raise BadRequest(f"Unknown token type{did_you_mean(kind, SLOTS)}")
     Api(options).put(path_of("agent", "token", SLOTS[kind]), f'Failed to set ACL token "{kind}"', body={"Token": token})
-    print(f'ACL token "{kind}" set successfully')
+    print_line(f'ACL token "{kind}" set successfully')
     return exits.OK

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from argparse import Namespace
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -10,7 +9,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
-from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.output import complain, print_json, print_line, print_table, visible
 
 SHORT_ID_LENGTH = 8
 
@@ -29,7 +28,7 @@ def run_datacenters(arguments: Sequence[str]) -> int:
         print_json(datacenters)
     else:
         for datacenter in datacenters:
-            print(datacenter)
+            print_line(datacenter)
     return exits.OK
 
 
@@ -95,9 +94,9 @@ def run_services(arguments: Sequence[str]) -> int:
         complain("No services match the given query - try expanding your search.")
     elif options.tags:
         width = max(map(len, services)) + TAGS_GAP
-        sys.stdout.write("\n".join(name.ljust(width) + ",".join(sorted(tags)) for name, tags in services.items()).rstrip() + "\n")
+        print_line("\n".join(visible(name.ljust(width) + ",".join(sorted(tags))) for name, tags in services.items()).rstrip())
     else:
-        print("\n".join(services))
+        print_line("\n".join(map(visible, services)))
     return exits.OK
 
 

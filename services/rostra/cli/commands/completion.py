@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import importlib
-import sys
 from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, did_you_mean
+from rostra.cli.output import print_text
 from rostra.errors import BadRequest
 
 SHELLS = ("bash", "zsh", "fish")
@@ -35,5 +35,5 @@ def run(arguments: Sequence[str]) -> int:
     from rostra.cli.described import commands
 
     script: str = importlib.import_module(f"rostra.cli.completions.{shell}").script(list(commands()))
-    sys.stdout.write(script)
+    print_text(script)
     return exits.OK

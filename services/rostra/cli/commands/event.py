@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 
@@ -45,5 +46,5 @@ def run(arguments: Sequence[str]) -> int:
         if found := re.search(r"\(Invalid (node|service|tag) filter: (.*)\)$", str(refused)):
             raise BadRequest(f"Failed to compile {found[1]} filter regexp: {found[2]}", field=found[1]) from None
         raise
-    print(f"Event ID: {json.loads(answer.body)['ID']}")
+    print_line(f"Event ID: {json.loads(answer.body)['ID']}")
     return exits.OK

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_json
+from rostra.cli.output import print_json, print_line
 from rostra.errors import RostraError
 
 
@@ -21,9 +21,9 @@ def run(arguments: Sequence[str]) -> int:
         print_json(sections)
     else:
         for title, values in sorted(sections.items()):
-            print(f"{title}:")
+            print_line(f"{title}:")
             for name, value in sorted(values.items()):
-                print(f"\t{name} = {value}")
+                print_line(f"\t{name} = {value}")
     if missed := sections.get("missed"):
         raise RostraError(f"these processes of the node have not given their numbers: {', '.join(sorted(missed))}")
     return exits.OK

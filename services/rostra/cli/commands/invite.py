@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
-from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.output import complain, print_json, print_line, print_table
 from rostra.common.model.admission import node_accessor
 from rostra.errors import BadRequest, NotFound
 
@@ -35,7 +35,7 @@ def run(arguments: Sequence[str]) -> int:
     body = json.dumps({"Server": options.server, "Uses": options.uses, "TTL": options.ttl}).encode()
     made = json.loads(Api(options).ask("PUT", "/v1/acl/invitation", "creating the invitation", body=body).body)
     complain(f"Invitation {made['ID']} for {_kind(options.server)}, valid until {_time(made['ExpirationTime'])}")
-    print(made["Invitation"])
+    print_line(made["Invitation"])
     return exits.OK
 
 
@@ -74,7 +74,7 @@ def run_revoke(arguments: Sequence[str]) -> int:
     api = Api(options)
     if not options.node:
         api.change("DELETE", path_of("acl", "invitation", options.arguments[0]), "revoking the invitation")
-        print("Revoked the invitation")
+        print_line("Revoked the invitation")
         return exits.OK
     path = path_of("acl", "token", node_accessor(options.node))
     found = api.ask("GET", path, "reading the token of the node", accepted=(OK, FORBIDDEN, NOT_FOUND))
@@ -85,7 +85,7 @@ def run_revoke(arguments: Sequence[str]) -> int:
     if "consul" in (node.get("Services") or {}):
         raise BadRequest(f"{options.node} is a server: it has the key of the authority, which cannot be taken back", field="node")
     api.change("DELETE", path, "deleting the token of the node")
-    print(f"Revoked the token of {options.node}")
+    print_line(f"Revoked the token of {options.node}")
     return exits.OK
 
 

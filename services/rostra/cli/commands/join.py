@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
-from rostra.cli.output import complain, tracked
+from rostra.cli.output import complain, print_line, tracked
 from rostra.errors import BadRequest
 
 
@@ -31,5 +31,5 @@ def run(arguments: Sequence[str]) -> int:
     if not joined_count:
         complain("Failed to join any nodes.")
         return exits.FAILED
-    print(f"Successfully joined cluster by contacting {joined_count} nodes.")
+    print_line(f"Successfully joined cluster by contacting {joined_count} nodes.")
     return exits.OK

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
+from rostra.cli.output import print_line
 
 KEY_SIZE = 32
 """AES-256, the longest that gossip takes."""
@@ -16,5 +17,5 @@ KEY_SIZE = 32
 def run(arguments: Sequence[str]) -> int:
     parser = Parser("keygen", "Makes a new random key of 32 bytes for -encrypt and prints it in base64. It asks no agent.")
     parser.parse(arguments)
-    print(b64encode(os.urandom(KEY_SIZE)).decode())
+    print_line(b64encode(os.urandom(KEY_SIZE)).decode())
     return exits.OK

@@ -9,6 +9,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 PATH = "/v1/operator/keyring"
@@ -57,18 +58,18 @@ def _change(options: Namespace, action: str) -> None:
     if options.local_only:
         raise BadRequest("-local-only is for -list and -list-primary: a key is changed in both pools", field="local-only")
     method, announcement, doing = CHANGES[action]
-    print(announcement)
+    print_line(announcement)
     Api(options).change(method, PATH, doing, _query(options), {"Key": vars(options)[action]})
 
 
 def _list(options: Namespace, *, is_primary: bool) -> None:
-    print(f"==> Gathering installed {'primary ' if is_primary else ''}encryption keys...")
+    print_line(f"==> Gathering installed {'primary ' if is_primary else ''}encryption keys...")
     query = {**_query(options), **({"local-only": "true"} if options.local_only else {})}
     for pool in Api(options).get(PATH, "listing keys", list, query):
-        print(f"\n{_title(pool)}:")
+        print_line(f"\n{_title(pool)}:")
         keys: Mapping[str, int] = pool["PrimaryKeys" if is_primary else "Keys"] or {}
         for key, count in sorted(keys.items()):
-            print(f"  {key} [{count}/{pool['NumNodes']}]")
+            print_line(f"  {key} [{count}/{pool['NumNodes']}]")
 
 
 def _query(options: Namespace) -> dict[str, str]:

@@ -9,7 +9,7 @@ from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import KeyStore, key_argument
-from rostra.cli.output import can_ask, is_agreed, visible
+from rostra.cli.output import can_ask, is_agreed, print_line, visible
 from rostra.errors import BadRequest, Conflict
 
 
@@ -36,7 +36,7 @@ def run(arguments: Sequence[str]) -> int:
         if can_ask() and (question := _question(store, key)) and not is_agreed(question):
             raise Conflict("Nothing was deleted")
         store.delete(key, {"recurse": ""}, f"Error! Did not delete prefix {key}")
-        print(f"Success! Deleted keys with prefix: {key}")
+        print_line(f"Success! Deleted keys with prefix: {key}")
         return exits.OK
     if options.cas:
         refusal = f"Error! Did not delete key {key}"
@@ -44,7 +44,7 @@ def run(arguments: Sequence[str]) -> int:
             raise Conflict(f"{refusal}: CAS failed")
     else:
         store.delete(key, doing=f"deleting key {key}")
-    print(f"Success! Deleted key: {key}")
+    print_line(f"Success! Deleted key: {key}")
     return exits.OK
 
 

@@ -11,7 +11,7 @@ from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import KeyStore, KeyValue, key_argument
-from rostra.cli.output import print_bytes, visible
+from rostra.cli.output import print_bytes, print_line, visible
 from rostra.errors import BadRequest, NotFound
 
 COLUMN = 17
@@ -38,7 +38,7 @@ def run(arguments: Sequence[str]) -> int:
     key = store.name_of(argument, is_prefix=options.keys or options.recurse)
     if options.keys:
         for name in store.names(key, options.separator):
-            print(visible(name))
+            print_line(visible(name))
         return exits.OK
     if options.recurse:
         shown = [_shown(record, options) for record in store.read(key, query={"recurse": ""})[1]]

@@ -14,7 +14,7 @@ from rostra.cli.files import data_of, json_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
 from rostra.cli.key_store import KeyStore, has_hidden_characters
-from rostra.cli.output import complain, tracked, visible
+from rostra.cli.output import complain, print_line, tracked, visible
 from rostra.common.base64_text import decode_base64
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict
@@ -61,7 +61,7 @@ def run(arguments: Sequence[str]) -> int:
     for batch in batches if sys.stdout.isatty() else tracked(batches, "Importing"):
         _write(api, batch)
         for entry in batch.entries:
-            print(f"Imported: {visible(entry.key)}")
+            print_line(f"Imported: {visible(entry.key)}")
     # They are not refused, because an export must import whole.
     if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
         more = f" and {len(odd) - 1} more" if len(odd) > 1 else ""

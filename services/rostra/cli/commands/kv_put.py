@@ -10,6 +10,7 @@ from rostra.cli.files import data_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import WRITING, KeyStore, has_hidden_characters
+from rostra.cli.output import print_line
 from rostra.common.base64_text import decode_base64
 from rostra.errors import BadRequest, Conflict
 
@@ -46,7 +47,7 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest(f"{WRITING}: Invalid key. Key must not have a character that cannot be printed: {key!r}")
     if not store.put(key, value, query, doing).is_done:
         raise Conflict(refusal)
-    print(done)
+    print_line(done)
     return exits.OK
 
 

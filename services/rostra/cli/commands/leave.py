@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.output import print_line
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -16,5 +17,5 @@ def run(arguments: Sequence[str]) -> int:
     add_http_flags(parser)
     options = parser.parse(arguments)
     Api(options).put("/v1/agent/leave", "leaving")
-    print("Graceful leave complete")
+    print_line("Graceful leave complete")
     return exits.OK

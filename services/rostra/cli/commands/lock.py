@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import signal
 import subprocess
+import sys
 import threading
 import time
 from argparse import Namespace
@@ -23,7 +24,7 @@ from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.key_store import KeyStore
 from rostra.cli.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined
-from rostra.cli.output import complain, reason_of
+from rostra.cli.output import complain, print_line, reason_of
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT)
@@ -112,7 +113,8 @@ def _options(arguments: Sequence[str]) -> Namespace:
 
 def _say(text: str) -> None:
     with suppress(OSError):  # the program matters, not who reads this
-        print(text, flush=True)
+        print_line(text)
+        sys.stdout.flush()
 
 
 class Signals:

@@ -9,6 +9,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest, NotFound, Unavailable
 
 NODE_CHECK = "_node_maintenance"
@@ -62,13 +63,13 @@ def _change(options: Namespace) -> None:
     if options.node:
         _order(options, {**query, "service": options.service} if options.service else query, f"{doing} maintenance")
         what = f'Service maintenance is now {done} for "{options.service}"' if options.service else f"Node maintenance is now {done}"
-        print(f'{what} on "{options.node}"')
+        print_line(f'{what} on "{options.node}"')
     elif options.service:
         Api(options).put(path_of("agent", "service", "maintenance", options.service), f"{doing} service maintenance", query)
-        print(f'Service maintenance is now {done} for "{options.service}"')
+        print_line(f'Service maintenance is now {done} for "{options.service}"')
     else:
         Api(options).put("/v1/agent/maintenance", f"{doing} node maintenance", query)
-        print(f"Node maintenance is now {done}")
+        print_line(f"Node maintenance is now {done}")
 
 
 def _order(options: Namespace, query: Mapping[str, str], doing: str) -> None:
@@ -91,6 +92,6 @@ def _show(api: Api, node: str | None) -> None:
     checks = _checks_of(api, node) if node else api.get("/v1/agent/checks", "getting checks", dict)
     for check_id, check in sorted(checks.items()):
         if check_id == NODE_CHECK:
-            print(f"Node:\n  Name:   {check['Node']}\n  Reason: {check['Notes']}\n")
+            print_line(f"Node:\n  Name:   {check['Node']}\n  Reason: {check['Notes']}\n")
         elif check_id.startswith(SERVICE_CHECK):
-            print(f"Service:\n  ID:     {check['ServiceID']}\n  Reason: {check['Notes']}\n")
+            print_line(f"Service:\n  ID:     {check['ServiceID']}\n  Reason: {check['Notes']}\n")

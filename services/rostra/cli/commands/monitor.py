@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain
+from rostra.cli.output import complain, print_bytes
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -20,8 +19,7 @@ def run(arguments: Sequence[str]) -> int:
     query = {"loglevel": options.log_level, **({"logjson": "true"} if options.log_json else {})}
     try:
         for chunk in Api(options).stream("/v1/agent/monitor", "starting monitor", query):
-            sys.stdout.buffer.write(chunk)
-            sys.stdout.buffer.flush()
+            print_bytes(chunk)
     except KeyboardInterrupt:
         return exits.OK  # the way to end it
     complain("The agent ended the log: it has stopped, or it crashed.")

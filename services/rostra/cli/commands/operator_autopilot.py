@@ -9,7 +9,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_json, print_table
+from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, Conflict
 from rostra.version import own_version
 
@@ -36,7 +36,7 @@ def run_get_config(arguments: Sequence[str]) -> int:
         value = configuration.get(key, "")
         if isinstance(value, bool):
             value = str(value).lower()
-        print(f"{key} = {value}" if value != "" else f'{key} = ""')
+        print_line(f"{key} = {value}" if value != "" else f'{key} = ""')
     return exits.OK
 
 
@@ -60,7 +60,7 @@ def run_set_config(arguments: Sequence[str]) -> int:
     changed = {**configuration, **_given(options)}
     if not api.set(PATH, "setting Autopilot configuration", {"cas": str(configuration["ModifyIndex"])}, changed):
         raise Conflict("Configuration could not be atomically updated, please try again")
-    print("Configuration updated!")
+    print_line("Configuration updated!")
     return exits.OK
 
 
@@ -90,9 +90,9 @@ def run_state(arguments: Sequence[str]) -> int:
     if options.format == "json":
         print_json(state)
         return exits.OK
-    print(f"Healthy:           {str(state['Healthy']).lower()}")
-    print(f"Failure Tolerance: {state['FailureTolerance']}")
-    print(f"Leader:            {state['Leader']}\n")
+    print_line(f"Healthy:           {str(state['Healthy']).lower()}")
+    print_line(f"Failure Tolerance: {state['FailureTolerance']}")
+    print_line(f"Leader:            {state['Leader']}\n")
     rows = [["Name", "ID", "Address", "Version", "Status", "Gossip", "Healthy", "Last Contact", "Last Index", "Stable Since"]]
     servers = sorted(state["Servers"].values(), key=lambda server: server["Name"])
     for server in servers:
@@ -101,5 +101,5 @@ def run_state(arguments: Sequence[str]) -> int:
         rows.append([str(shown[key]) for key in keys])
     print_table(rows, COLOURS)
     if reasons := [f"{server['Name']}: {server['Reason']}" for server in servers if server.get("Reason")]:
-        print("", *reasons, sep="\n")
+        print_line("\n".join(["", *reasons]))
     return exits.OK

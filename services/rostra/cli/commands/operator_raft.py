@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
-from rostra.cli.output import print_json, print_table
+from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, RostraError
 
 COLOURS = {"leader": "green"}
@@ -76,7 +76,7 @@ def run_remove_peer(arguments: Sequence[str]) -> int:
     name = "address" if options.address else "id"
     value = options.address or options.id
     Api(options).change("DELETE", "/v1/operator/raft/peer", "removing peer", {name: value})
-    print(f'Removed peer with {name} "{value}"')
+    print_line(f'Removed peer with {name} "{value}"')
     return exits.OK
 
 
@@ -95,5 +95,5 @@ def run_transfer_leader(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     query = {"id": options.id} if options.id else {}
     Api(options).change("POST", "/v1/operator/raft/transfer-leader", "transferring leadership", query)
-    print("Success")
+    print_line("Success")
     return exits.OK

@@ -8,7 +8,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import print_table
+from rostra.cli.output import print_line, print_table
 from rostra.errors import BadRequest
 
 Usage = Mapping[str, Mapping[str, Any]]
@@ -35,20 +35,20 @@ def run_instances(arguments: Sequence[str]) -> int:
     if not options.connect:
         _print_services(usage)
     if not options.billable:
-        print("Connect Services" if options.connect else "\nConnect Services")
+        print_line("Connect Services" if options.connect else "\nConnect Services")
         rows = [(name, *pair) for name, each in usage.items() for pair in each["ConnectServiceInstances"].items()]
         _print_counts(("Datacenter", "Type", "Service instances"), rows, is_one=len(usage) == 1)
     return exits.OK
 
 
 def _print_services(usage: Usage) -> None:
-    print(f"Billable Service Instances Total: {sum(each['BillableServiceInstances'] for each in usage.values())}")
+    print_line(f"Billable Service Instances Total: {sum(each['BillableServiceInstances'] for each in usage.values())}")
     for name, each in usage.items():
-        print(f"{name} Billable Service Instances: {each['BillableServiceInstances']}")
-    print("\nBillable Services")
+        print_line(f"{name} Billable Service Instances: {each['BillableServiceInstances']}")
+    print_line("\nBillable Services")
     rows = [(name, each["Services"], each["BillableServiceInstances"]) for name, each in usage.items()]
     _print_counts(("Datacenter", "Services", "Service instances"), rows, is_one=len(usage) == 1)
-    print("\nNodes")
+    print_line("\nNodes")
     _print_counts(("Datacenter", "Count"), [(name, each["Nodes"]) for name, each in usage.items()], is_one=False)
 
 

@@ -11,7 +11,7 @@ from rostra.cli import exits
 from rostra.cli.files import json_of, text_of
 from rostra.cli.flags import Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
-from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.output import complain, print_json, print_line, print_table
 from rostra.common.model.plain import plain_address
 from rostra.errors import BadRequest, NotFound
 
@@ -57,7 +57,7 @@ def run_create(arguments: Sequence[str]) -> int:
     (text,) = _arguments(options, "the definition")
     definition = _definition(text)
     answer = Api(options).ask("POST", PATH, "creating the query", body=json.dumps(definition).encode())
-    print(f"Created query: {json.loads(answer.body)['ID']}")
+    print_line(f"Created query: {json.loads(answer.body)['ID']}")
     return exits.OK
 
 
@@ -78,7 +78,7 @@ def run_update(arguments: Sequence[str]) -> int:
     definition, api = _definition(text), Api(options)
     query_id = _id_of(api, name)
     api.put(path_of("query", query_id), f'updating query "{name}"', body=definition)
-    print(f"Updated query: {query_id}")
+    print_line(f"Updated query: {query_id}")
     return exits.OK
 
 
@@ -89,7 +89,7 @@ def run_delete(arguments: Sequence[str]) -> int:
     api = Api(options)
     query_id = _id_of(api, name)
     api.change("DELETE", path_of("query", query_id), f'deleting query "{name}"')
-    print(f"Deleted query: {query_id}")
+    print_line(f"Deleted query: {query_id}")
     return exits.OK
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.output import print_line
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -14,5 +15,5 @@ def run(arguments: Sequence[str]) -> int:
     add_http_flags(parser)
     options = parser.parse(arguments)
     Api(options).put("/v1/agent/reload", "reloading")
-    print("Configuration reload triggered")
+    print_line("Configuration reload triggered")
     return exits.OK

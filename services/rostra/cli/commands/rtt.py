@@ -9,6 +9,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest, NotFound
 
 Coordinate = Mapping[str, Any]
@@ -41,7 +42,7 @@ def run(arguments: Sequence[str]) -> int:
         if name not in known:
             raise NotFound(f'Could not find a coordinate for node "{name}"')
     trip_s = distance_s(known[names[0]], known[names[1]])
-    print(f"Estimated {names[0]} <-> {names[1]} rtt: {trip_s * 1000:.3f} ms (using {'WAN' if options.wan else 'LAN'} coordinates)")
+    print_line(f"Estimated {names[0]} <-> {names[1]} rtt: {trip_s * 1000:.3f} ms (using {'WAN' if options.wan else 'LAN'} coordinates)")
     return exits.OK
 
 

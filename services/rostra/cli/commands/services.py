@@ -10,6 +10,7 @@ from typing import Any
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 
@@ -33,7 +34,7 @@ def run_deregister(arguments: Sequence[str]) -> int:
     api = Api(options)
     for service_id in ids:
         api.put(path_of("agent", "service", "deregister", service_id), f'deregistering service "{service_id}"')
-        print(f"Deregistered service: {service_id}")
+        print_line(f"Deregistered service: {service_id}")
     return exits.OK
 
 
@@ -68,7 +69,7 @@ def run_register(arguments: Sequence[str]) -> int:
     api = Api(options)
     for service in services:
         api.put("/v1/agent/service/register", f'registering service "{service["Name"]}"', body=service)
-        print(f"Registered service: {service['Name']}")
+        print_line(f"Registered service: {service['Name']}")
     return exits.OK
 
 

@@ -11,7 +11,7 @@ import msgspec
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import opened, print_json, print_table, print_text
+from rostra.cli.output import opened, print_json, print_line, print_table, print_text
 from rostra.cli.snapshot_files import Source, snapshot_file
 from rostra.common.backup.archive import CONSULS_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, consuls_meta
 from rostra.common.backup.reader import SnapshotReader
@@ -92,14 +92,14 @@ def _print_tables(reader: SnapshotReader, keys: list[_Row] | None) -> None:
     print_table([(name, str(value)) for name, value in _description(reader).items() if value != ""])
     for title, rows in (("Type", _types(reader)), ("Key Name", keys)):
         if rows is not None:
-            print()
+            print_line()
             print_table([(title, "Count", "Size"), *((row.name, str(row.records), str(row.size)) for row in rows)])
     if reader.findings:
         print_text("".join(["\n", *(f"{each}\n" for each in reader.findings)]))
     if reader.unlisted:
-        print(f"{reader.unlisted} further records are skipped or changed")
+        print_line(f"{reader.unlisted} further records are skipped or changed")
     if reader.is_from_consul:
-        print(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
+        print_line(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
 
 
 def _print_json(reader: SnapshotReader, keys: list[_Row] | None) -> None:

@@ -10,7 +10,7 @@ import msgspec
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import Progress, complain
+from rostra.cli.output import Progress, complain, print_line
 from rostra.cli.snapshot_files import snapshot_file
 from rostra.common.backup.records import Restored, RestoreProgress
 from rostra.errors import BadRequest, Unavailable
@@ -47,7 +47,7 @@ def run(arguments: Sequence[str]) -> int:
         complain(f"{restored.unlisted} further records are skipped or changed; rostra snapshot inspect names more of them")
     for warning in restored.warnings:
         complain(f"Warning: {warning}")
-    print("Restored snapshot")
+    print_line("Restored snapshot")
     return exits.OK
 
 

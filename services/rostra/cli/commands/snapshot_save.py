@@ -12,7 +12,7 @@ from typing import IO
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import Progress, complain, reason_of
+from rostra.cli.output import Progress, complain, print_line, reason_of
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot
 from rostra.errors import BadRequest, RostraError, Unavailable
 
@@ -53,7 +53,7 @@ def run(arguments: Sequence[str]) -> int:
             raise Unavailable(f"Error verifying snapshot: {error}") from None
     if options.format == "consul" and not reader.is_consuls_format:
         complain("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
-    print(f"Saved and verified snapshot to index {meta.index}")
+    print_line(f"Saved and verified snapshot to index {meta.index}")
     return exits.OK
 
 

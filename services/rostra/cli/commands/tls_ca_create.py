@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Parser
+from rostra.cli.output import print_line
 from rostra.errors import Conflict
 
 DAYS = 1825
@@ -41,5 +42,5 @@ def run(arguments: Sequence[str]) -> int:
     made = make_authority(utc_now(), options.days, allowed, common_name=options.common_name, uri=uri)
     write_new(key_file, made.key, FOR_OWNER)
     write_new(certificate_file, made.certificate, FOR_ALL)
-    print(f"==> Saved {certificate_file}\n==> Saved {key_file}")
+    print_line(f"==> Saved {certificate_file}\n==> Saved {key_file}")
     return exits.OK

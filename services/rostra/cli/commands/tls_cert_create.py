@@ -10,7 +10,7 @@ from pathlib import Path
 from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Parser
-from rostra.cli.output import reason_of
+from rostra.cli.output import print_line, reason_of
 from rostra.errors import BadRequest
 
 KINDS = ("server", "client", "cli")
@@ -40,8 +40,8 @@ def run(arguments: Sequence[str]) -> int:
     write_new(key_file, made.key, FOR_OWNER)
     write_new(certificate_file, made.certificate, FOR_ALL)
     if options.server:
-        print(WARNING)
-    print(f"==> Using {ca_file} and {ca_key_file}\n==> Saved {certificate_file}\n==> Saved {key_file}")
+        print_line(WARNING)
+    print_line(f"==> Using {ca_file} and {ca_key_file}\n==> Saved {certificate_file}\n==> Saved {key_file}")
     return exits.OK
 
 

@@ -18,7 +18,7 @@ from typing import Final
 from rostra.agent.workers import PARENT_VARIABLE
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain, give_up_output
+from rostra.cli.output import complain, give_up_output, print_bytes, print_text
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.config.flags import asks_for_help
 from rostra.common.config.load import review
@@ -43,7 +43,7 @@ HELP: Final = """
 
 def run(arguments: Sequence[str]) -> int:
     if asks_for_help(arguments):
-        print(Parser("up", HELP, arguments="[AGENT_FLAG...]").format_help(), end="")
+        print_text(Parser("up", HELP, arguments="[AGENT_FLAG...]").format_help())
         return exits.OK
     with ExitStack() as stack:
         flags = [*_defaults(arguments, stack), *arguments]
@@ -162,8 +162,7 @@ class _Starter:
         """Stops all if the lines cannot be written: the terminal, or the reader of the pipe, is gone."""
         start = f"{label:{LABEL_WIDTH}} | ".encode()
         try:
-            sys.stdout.buffer.write(b"".join(start + line + b"\n" for line in lines))
-            sys.stdout.buffer.flush()
+            print_bytes(b"".join(start + line + b"\n" for line in lines))
         except OSError:
             give_up_output()
             self._stopping.set()

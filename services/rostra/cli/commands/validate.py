@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain
+from rostra.cli.output import complain, print_line, print_text
 from rostra.common.config import load
 from rostra.common.config.effective import as_json, as_text
 from rostra.errors import BadRequest
@@ -42,10 +41,10 @@ def run(arguments: Sequence[str]) -> int:
     for warning in loaded.warnings:
         complain(f"warning: {warning}")
     if options.format == "json":
-        sys.stdout.write(as_json(loaded))
+        print_text(as_json(loaded))
     elif not options.quiet:
-        sys.stdout.write(as_text(loaded))
-        print("\nConfiguration is valid!")
+        print_text(as_text(loaded))
+        print_line("\nConfiguration is valid!")
     return exits.OK
 
 

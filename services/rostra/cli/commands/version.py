@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import print_json
+from rostra.cli.output import print_json, print_line
 from rostra.version import VERSION
 
 GOSSIP_PROTOCOL = {"Default": 2, "Min": 2, "Max": 3}
@@ -20,6 +20,6 @@ def run(arguments: Sequence[str]) -> int:
     if options.format == "json":
         print_json({"Version": VERSION, "Revision": "", "Prerelease": "", "RPC": GOSSIP_PROTOCOL})
     else:
-        print(f"rostra v{VERSION}")
-        print("Protocol {Default} spoken by default, understands {Min} to {Max}".format_map(GOSSIP_PROTOCOL))
+        print_line(f"rostra v{VERSION}")
+        print_line("Protocol {Default} spoken by default, understands {Min} to {Max}".format_map(GOSSIP_PROTOCOL))
     return exits.OK

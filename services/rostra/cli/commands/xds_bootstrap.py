@@ -11,6 +11,7 @@ from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser
+from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 DEFAULT_ADDRESS = "127.0.0.1:8502"
@@ -41,7 +42,7 @@ def run(arguments: Sequence[str]) -> int:
     parser.value("client-key", "The key of that certificate.", metavar="path")
     options = parser.parse(arguments)
     credentials = _credentials(options.ca_file, options.client_cert, options.client_key)
-    print(json.dumps(_bootstrap(options.grpc_addr or [DEFAULT_ADDRESS], options.zone, credentials), indent=2))
+    print_line(json.dumps(_bootstrap(options.grpc_addr or [DEFAULT_ADDRESS], options.zone, credentials), indent=2))
     return exits.OK
 
 
