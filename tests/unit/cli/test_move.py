@@ -102,10 +102,21 @@ def test_only_what_time_explains_is_expired_and_only_on_request(rostra: Rostra, 
         assert rostra("move", "diff", "-allow-expired", file(first), file(second)).code == 2
 
 
-def test_a_record_that_cannot_be_read_is_never_equal(rostra: Rostra, file: File) -> None:
-    both = file(STATE, INTENTION)
-    outcome = rostra("move", "diff", both, both)
-    assert (outcome.code, outcome.out.splitlines()[0]) == (2, "intention a => b: unknown (in the first: rostra has no service mesh)")
+def test_a_record_that_cannot_be_read_is_equal_only_in_a_copy_of_the_file(rostra: Rostra, file: File) -> None:
+    first, other = file(STATE, INTENTION), INTENTION[:1] + msgpack.packb({"SourceName": "a", "DestinationName": "b", "Action": "deny"})
+    for second, code in ((file(STATE, other), 2), (first, 0), (shutil.copy(first, f"{first}.copy"), 0)):
+        outcome = rostra("move", "diff", first, second)
+        assert (outcome.code, outcome.out.splitlines()[0]) == (code, "intention a => b: unknown (in the first: rostra has no service mesh)")
+
+
+def test_the_system_metadata_of_a_newer_consul_is_no_loss_and_no_difference(rostra: Rostra, file: File) -> None:
+    metadata = ({"Key": "virtual-ips", "Value": "true"}, {"Key": "server-management-token", "Value": "private secret"})
+    newer = file([NODE], b"".join(bytes([31]) + msgpack.packb(each) for each in metadata))
+    for words in (("move", "check", f"-snapshot={newer}"), ("move", "diff", newer, file([NODE])), ("snapshot", "inspect", newer)):
+        outcome = rostra(*words)
+        assert (outcome.code, "private" in outcome.out + outcome.err) == (0, False), outcome
+    unknown = rostra("move", "check", "-snapshot", file([NODE], bytes([32]) + msgpack.packb(metadata[0])))
+    assert (unknown.code, "record of type 32" in unknown.out) == (2, True)
 
 
 @pytest.mark.parametrize(

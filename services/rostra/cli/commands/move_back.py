@@ -8,7 +8,7 @@ from pathlib import Path
 from rostra.agent.consul.give_back import give_back
 from rostra.cli import exits
 from rostra.cli.flags import Parser
-from rostra.cli.output import complain
+from rostra.cli.output import complain, print_line
 from rostra.errors import BadRequest
 
 
@@ -32,5 +32,5 @@ def run(arguments: Sequence[str]) -> int:
     given = give_back(Path(options.arguments[0]))
     for check_id, fields in given.newer.items():
         complain(f"Warning: check {check_id!r} has {', '.join(fields)}. A Consul that does not know this, such as 1.8, ignores the check.")
-    print(f"Consul's files now have {given.services} services and {given.checks} checks. rostra's data are in {given.kept_at}")
+    print_line(f"Consul's files now have {given.services} services and {given.checks} checks. rostra's data are in {given.kept_at}")
     return exits.OK

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import filecmp
 import sqlite3
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 
 import msgspec
 
@@ -89,7 +90,15 @@ def _compare(database: sqlite3.Connection, sources: Sequence[Source], *, allows_
             report.add(difference)
     for difference in rights.found(*sources) if report.rights_asked else ():
         report.add(difference)
+    report.is_equal = report.is_equal or _are_copies(*sources)
     return report
+
+
+def _are_copies(first: Source, second: Source) -> bool:
+    """Files with the same bytes are equal, also in what rostra cannot read."""
+    with suppress(OSError):
+        return not (first.is_running or second.is_running) and filecmp.cmp(first.name, second.name, shallow=False)
+    return False
 
 
 def _unread(side: str, source: Source) -> Iterator[Difference]:
