@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import gc
+import re
 import subprocess
 import sys
 from collections.abc import Collection, Iterator, Sequence
@@ -191,6 +192,31 @@ def test_nobody_goes_past_the_connector() -> None:
     """``rostra.common.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
     bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels.PlainConnector", "rostra.common.rpc.channels"}
     assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/common/tls/connector.py"]
+
+
+def test_commands_print_only_through_the_module_that_escapes_control_characters() -> None:
+    ways = re.compile(r"p?print|sys\.(__)?std(out|err)(__)?\.(buffer\.)?write(lines)?")
+    commands = [path for path in MODULES if path.is_relative_to(ROOT / "services/rostra/cli") and path.name != "output.py"]
+    assert {named(path): found for path in commands if (found := list(filter(ways.fullmatch, calls(path))))} == {}
+    assert [named(path) for path in commands if any(module.startswith(("rich", "sys.std")) for module in imports(path))] == []
+
+
+def test_no_python_that_we_start_imports_from_the_working_folder() -> None:
+    """Without ``-P`` or ``-I``, a file there such as ``secrets.py`` would replace a module."""
+    started = 0
+    for path in (path for path in MODULES if "sys.executable" in path.read_text()):
+        lists = [node.elts for node in ast.walk(parsed(path)) if isinstance(node, ast.List | ast.Tuple)]
+        flags = [ast.unparse(words[1]) for words in lists if len(words) > 1 and ast.unparse(words[0]) == "sys.executable"]
+        assert sum(flag in ("'-P'", "'-I'") for flag in flags) == path.read_text().count("sys.executable"), named(path)
+        started += len(flags)
+    assert started
+
+
+def test_functions_that_some_builds_of_python_lack_are_used_only_where_there_is_a_fallback() -> None:
+    """These need a newer glibc or kernel than the Pythons of conda-forge and uv were built for."""
+    newer = re.compile(r"\bos\.(memfd_create|MFD_|pidfd_|P_PIDFD|eventfd|timerfd|copy_file_range|getrandom|preadv|pwritev|splice|setns)")
+    found = {named(path) for path in MODULES if newer.search(path.read_text())}
+    assert found == {"services/rostra/common/memory_files.py", "services/rostra/common/programs/command.py"}
 
 
 def test_client_commands_import_no_server_library() -> None:
