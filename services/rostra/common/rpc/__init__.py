@@ -1,6 +1,7 @@
 """How roles call each other: gRPC over a socket, or within the process.
 
 ``handlers``            the methods of a role, with error conversion and metrics
+``long_calls``          limits the bytes of long requests in calls that last
 ``request_lists``       counts the lists in a request before it is converted
 ``fields``              reads the descriptor of a field in every version of protobuf
 ``rates``               the rate limits of the process; ``rated_methods`` puts them in front of the methods of a door

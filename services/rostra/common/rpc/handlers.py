@@ -5,16 +5,20 @@ from __future__ import annotations
 import contextlib
 import functools
 import logging
+import math
 import time
+import traceback
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import grpc
 from google.protobuf.message import DecodeError
 from grpc import aio
+from msgspec import Struct
 from prometheus_client import Counter, Gauge, Histogram
 
 from rostra.common.rpc.caller import take_token
+from rostra.common.rpc.long_calls import LONG_CALLS, USUAL_BYTES, can_block, is_blocking
 from rostra.common.rpc.request_lists import count_lists, has_counted_lists
 from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, grpc_status
 from rostra.common.rpc.time_slices import begin_request
@@ -87,7 +91,9 @@ def _wrap(service: str, method: str, handler: grpc.RpcMethodHandler[Any, Any]) -
     if read is not None and f"{service}.{method}" not in CARRY_VALUES:
         read = _small(read)
     serde = {"request_deserializer": read, "response_serializer": handler.response_serializer}
-    single = {**serde, "request_deserializer": _deferring(read, is_counted=is_counted)}
+    can_last = read is not None and bool(handler.unary_stream or can_block(read(b"")))
+    most_bytes = SHORT_BYTES if is_counted else USUAL_BYTES if can_last else math.inf
+    single = {**serde, "request_deserializer": _deferring(read, most_bytes)}
     if handler.unary_unary:
         return grpc.unary_unary_rpc_method_handler(_unary(service, method, handler.unary_unary), **single)
     if handler.unary_stream:
@@ -115,7 +121,7 @@ def _counting(deserialize: Any) -> Callable[[bytes], Any]:
     return read
 
 
-class _Unread(NamedTuple):
+class _Unread(Struct):
     """A request that the method decodes itself."""
 
     data: bytes
@@ -124,15 +130,16 @@ class _Unread(NamedTuple):
     async def read(self) -> Any:
         if len(self.data) > SHORT_BYTES:
             await begin_request()
-        return self.deserialize(self.data)
+        data, self.data = self.data, b""  # the frames of the callers keep this object; see ``abort``
+        return self.deserialize(data)
 
 
-def _deferring(deserialize: Any, *, is_counted: bool) -> Callable[[bytes], Any]:
-    """Leaves two kinds of requests to the method. A long one with lists must wait for its turn. For one that cannot be decoded, gRPC itself
-    would report an unexpected server error, and would fail if the caller has disconnected."""
+def _deferring(deserialize: Any, most_bytes: float) -> Callable[[bytes], Any]:
+    """Leaves two kinds of requests to the method. A long one must wait for its turn, and may be counted. For one that cannot be decoded,
+    gRPC itself would report an unexpected server error, and would fail if the caller has disconnected."""
 
     def read(data: bytes) -> Any:
-        if is_counted and len(data) > SHORT_BYTES:
+        if len(data) > most_bytes:
             return _Unread(data, deserialize)
         try:
             return deserialize(data)
@@ -154,7 +161,9 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
             STEP.set(step)
         try:
             if type(request) is _Unread:
-                request = await request.read()
+                size, request = len(request.data), await request.read()
+                with LONG_CALLS.counted(size if is_blocking(request) else 0):
+                    return await behaviour(request, context)
             return await behaviour(request, context)
         except aio.AbortError:
             failure = "AbortError"
@@ -163,6 +172,7 @@ def _unary(service: str, method: str, behaviour: Any) -> Any:
             failure = kind_of(error)
             await abort(service, method, error, context)
         finally:
+            del request  # see ``abort``
             if step:
                 step.end(failure)
                 STEP.set(outer)
@@ -180,11 +190,13 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
         trace, failure = STEP.get().trace, ""
         step = trace and begin(role, name, trace)  # it does not become STEP: the task may be that of the reader
         try:
+            size = 0
             if type(request) is _Unread:
-                request = await request.read()
-            async with contextlib.aclosing(behaviour(request, context)) as messages:
-                async for message in messages:
-                    yield message
+                size, request = len(request.data), await request.read()
+            with LONG_CALLS.counted(size):
+                async with contextlib.aclosing(behaviour(request, context)) as messages:
+                    async for message in messages:
+                        yield message
         except aio.AbortError:
             failure = "AbortError"
             raise
@@ -192,6 +204,7 @@ def _stream(service: str, method: str, behaviour: Any) -> Any:
             failure = kind_of(error)
             await abort(service, method, error, context)
         finally:
+            del request
             if step:
                 step.end(failure)
             open_streams.dec()
@@ -211,7 +224,8 @@ def count_refusal(service: str, method: str) -> None:
 
 
 async def abort(service: str, method: str, error: Exception, context: Any) -> None:
-    """Ends a call with the status of the error, and counts it."""
+    """Ends a call with the status of the error, and counts it. gRPC keeps the error in a reference cycle until the next garbage
+    collection, so its frames must not keep the request."""
     trailing: tuple[tuple[str, bytes], ...] = ()
     if isinstance(error, DecodeError):
         error = BadRequest(f"the request cannot be read: {error}")
@@ -224,4 +238,5 @@ async def abort(service: str, method: str, error: Exception, context: Any) -> No
         code, text = grpc.StatusCode.INTERNAL, "internal error"
         log.error("rpc failed", extra={"service": service, "method": method}, exc_info=error)
     _FAILURES.labels(service, method, code.name).inc()
+    traceback.clear_frames(error.__traceback__)
     await context.abort(code, text, trailing)
