@@ -138,8 +138,9 @@ class Listener:
 
 
 def has_unread_bytes(transport: asyncio.BaseTransport) -> bool:
-    """Whether the system has received something that the event loop has not read yet. After a stall, timers run first."""
-    connection = transport.get_extra_info("socket")
+    """Whether the system has received something that the event loop has not read yet. After a stall, timers run first. A transport
+    that is closing reads no more."""
+    connection = None if transport.is_closing() else transport.get_extra_info("socket")
     if connection is None or connection.fileno() < 0:
         return False
     poll = select.poll()
