@@ -29,7 +29,9 @@ class _EntryKindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_EntryKind.V
     ENTRY_KIND_UNSPECIFIED: _EntryKind.ValueType  # 0
     """Never written."""
     ENTRY_KIND_NO_OP: _EntryKind.ValueType  # 1
-    """Written by a new leader at the start of its term."""
+    """Written by a leader at the start of its term, and when its wall clock was set. Its data is that clock in Unix nanoseconds, as 8 bytes,
+    big-endian. Without data, time_ns is that clock.
+    """
     ENTRY_KIND_COMMAND: _EntryKind.ValueType  # 2
     """For the state machine, opaque to consensus."""
     ENTRY_KIND_CONFIGURATION: _EntryKind.ValueType  # 3
@@ -41,7 +43,9 @@ class EntryKind(_EntryKind, metaclass=_EntryKindEnumTypeWrapper):
 ENTRY_KIND_UNSPECIFIED: EntryKind.ValueType  # 0
 """Never written."""
 ENTRY_KIND_NO_OP: EntryKind.ValueType  # 1
-"""Written by a new leader at the start of its term."""
+"""Written by a leader at the start of its term, and when its wall clock was set. Its data is that clock in Unix nanoseconds, as 8 bytes,
+big-endian. Without data, time_ns is that clock.
+"""
 ENTRY_KIND_COMMAND: EntryKind.ValueType  # 2
 """For the state machine, opaque to consensus."""
 ENTRY_KIND_CONFIGURATION: EntryKind.ValueType  # 3
@@ -349,6 +353,7 @@ class AppendRequest(_message.Message):
     ROUND_FIELD_NUMBER: _builtins.int
     READ_GRANT_FIELD_NUMBER: _builtins.int
     COMMON_LEVEL_FIELD_NUMBER: _builtins.int
+    CLOCK_MS_FIELD_NUMBER: _builtins.int
     previous_log_index: _builtins.int
     """Index of the entry before the first."""
     previous_log_term: _builtins.int
@@ -359,6 +364,8 @@ class AppendRequest(_message.Message):
     """Number of the broadcast, increasing. The response has the same number, so that the leader knows which time of sending it confirms."""
     common_level: _builtins.int
     """Highest level of commands that every member has told the leader that it understands; 0: not known."""
+    clock_ms: _builtins.int
+    """The median of the servers' wall clocks, in Unix milliseconds; 0: not told."""
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___LogEntry]:
         """In order, consecutive."""
@@ -377,10 +384,11 @@ class AppendRequest(_message.Message):
         round: _builtins.int = ...,
         read_grant: Global___ReadGrant | None = ...,
         common_level: _builtins.int = ...,
+        clock_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["read_grant", b"read_grant"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["commit_index", b"commit_index", "common_level", b"common_level", "entries", b"entries", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["clock_ms", b"clock_ms", "commit_index", b"commit_index", "common_level", b"common_level", "entries", b"entries", "previous_log_index", b"previous_log_index", "previous_log_term", b"previous_log_term", "read_grant", b"read_grant", "round", b"round"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -426,6 +434,7 @@ class AppendResponse(_message.Message):
     COMMAND_LEVEL_FIELD_NUMBER: _builtins.int
     GRANT_REQUESTED_US_FIELD_NUMBER: _builtins.int
     CANNOT_WRITE_FIELD_NUMBER: _builtins.int
+    CLOCK_MS_FIELD_NUMBER: _builtins.int
     success: _builtins.bool
     """Whether the previous entry matched and the new entries are on disk."""
     match_index: _builtins.int
@@ -442,6 +451,8 @@ class AppendResponse(_message.Message):
     """Time of this answer in microseconds of the sender's own clock, if the sender wants a read grant; otherwise 0."""
     cannot_write: _builtins.bool
     """Whether the sender cannot append to its log, because its disk is full."""
+    clock_ms: _builtins.int
+    """The sender's wall clock, in Unix milliseconds; 0: not told."""
     def __init__(
         self,
         *,
@@ -453,10 +464,11 @@ class AppendResponse(_message.Message):
         command_level: _builtins.int = ...,
         grant_requested_us: _builtins.int = ...,
         cannot_write: _builtins.bool = ...,
+        clock_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_write", b"cannot_write", "command_level", b"command_level", "conflict_term", b"conflict_term", "grant_requested_us", b"grant_requested_us", "match_index", b"match_index", "round", b"round", "success", b"success", "vote_promise_ms", b"vote_promise_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cannot_write", b"cannot_write", "clock_ms", b"clock_ms", "command_level", b"command_level", "conflict_term", b"conflict_term", "grant_requested_us", b"grant_requested_us", "match_index", b"match_index", "round", b"round", "success", b"success", "vote_promise_ms", b"vote_promise_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -553,7 +565,7 @@ class LogEntry(_message.Message):
     kind: Global___EntryKind.ValueType
     """Type of the entry."""
     time_ns: _builtins.int
-    """Leader's clock in Unix nanoseconds, never less than in the previous entry. The state machine has no other clock."""
+    """Time of the log in nanoseconds, for durations: that of the previous entry plus the time that has passed. No-ops have the date."""
     data: _builtins.bytes
     """Opaque."""
     def __init__(

@@ -127,7 +127,7 @@ class Scenario:
     def _change(self, leader: str, action: ChangeAction, name: str) -> list[str]:
         server = self.cluster[leader]
         member = Member(self.cluster[name].id, Suffrage.LEARNER, name)
-        index = server.core.change_membership(action, member, 1, self.cluster.now)
+        index = server.core.change_membership(action, member, self.cluster.now)
         server.pump()
         return [f"index {index}"]
 

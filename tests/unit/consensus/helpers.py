@@ -75,7 +75,7 @@ class Server:
             self.core.persisted(number, self.cluster.now)
 
     def propose(self, *commands: bytes) -> int:
-        index = self.core.propose(commands, 1)
+        index = self.core.propose(commands, self.cluster.now)
         self.pump()
         return index
 

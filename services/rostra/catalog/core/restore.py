@@ -157,7 +157,7 @@ class Staging:
         known = present.checks.get((name, fold(check.check_id)))
         here, restored = present.nodes.get(name), self.store.nodes.get(name)
         if known is None or here is None or restored is None or fold(here.id) != fold(restored.id):
-            return replace(check, status=HealthStatus.CRITICAL, output=NOT_SEEN, status_since_ns=moment.time_ns)
+            return replace(check, status=HealthStatus.CRITICAL, output=NOT_SEEN, status_since_ns=moment.date_ns)
         return replace(check, status=known.status, output=known.output)
 
 

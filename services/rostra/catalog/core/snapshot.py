@@ -42,6 +42,7 @@ class Saver:
         self.last_index = state.applied_index
         self.last_term = state.applied_term
         self.time_ns = state.time_ns
+        self._date_lead_ns = state.date_lead_ns
         self._floor = state.topics.floor
         self._keys_restored_at = state.store.keys.restored_at
         self._records = RecordCapture(state.store)
@@ -73,6 +74,7 @@ class Saver:
                 applied_index=self.last_index,
                 applied_term=self.last_term,
                 time_ns=self.time_ns,
+                date_lead_ns=self._date_lead_ns,
                 forgotten_floor=self._floor,
                 keys_restored_at=self._keys_restored_at,
             )
@@ -176,7 +178,7 @@ class Loader:
         if changed > self._floor:
             topics.changed(changed, (SERVICES_WITH_INSTANCES,))
         self._state.results.load(self._results, self._subjects)
-        self._state.changes = Changes(self._state.time_ns)
+        self._state.changes = Changes(self._state.date_ns)
         return self._state
 
     def _load(self, data: bytes) -> None:
@@ -225,7 +227,7 @@ class Loader:
         require(preamble.format_version == FORMAT_VERSION, f"format {preamble.format_version}, this version reads {FORMAT_VERSION}")
         self._state.applied_index = preamble.applied_index
         self._state.applied_term = preamble.applied_term
-        self._state.time_ns = preamble.time_ns
+        self._state.time_ns, self._state.date_lead_ns = preamble.time_ns, preamble.date_lead_ns
         self._floor = preamble.forgotten_floor
         self._store.keys.restored_at = preamble.keys_restored_at
 

@@ -13,7 +13,8 @@ then on, and nothing would report it. Therefore:
 Two fields are exceptions. ``Check.status_since_ns`` has no level, although the released version does not know it, so catalogs may differ in
 it after an upgrade. This is safe as long as it is only shown to people: no decision, comparison or size may depend on it. Therefore it is
 not in commands, results and topics, but only in snapshots and backups (``record_types``), where an older version skips it. The
-subject of a remembered outcome (``request_ids``) is only in snapshots too. It decides who is told the outcome, never what is applied.
+same holds for the date of the log (``Moment.date_ns``), of which it is made. The subject of a remembered outcome (``request_ids``) is only
+in snapshots too. It decides who is told the outcome, never what is applied.
 
 Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
 apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions`` and
@@ -69,8 +70,8 @@ class ApplyResult(Struct, frozen=True):
 
 class CatalogState:
     """The replicated state. ``autopilot`` is None until it is first written. ``applied_index``, ``applied_term`` and ``time_ns`` are those
-    of the last entry; ``time_ns`` is the only clock. ``changes`` is not replicated, nor is ``term_before``, the term of the entry before
-    the last; 0: unknown."""
+    of the last entry; ``time_ns`` is the only clock that decides anything. ``date_lead_ns`` is as in ``Moment``. ``changes`` is not
+    replicated, nor is ``term_before``, the term of the entry before the last; 0: unknown."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -82,6 +83,7 @@ class CatalogState:
         self.applied_index = 0
         self.applied_term = 0
         self.time_ns = 0
+        self.date_lead_ns = 0
         self.term_before = 0
         self._timeline = Timeline()
 
@@ -89,6 +91,20 @@ class CatalogState:
     def place(self) -> Place:
         """The last entry."""
         return Place(self.applied_index, self.time_ns + self.applied_term)
+
+    @property
+    def date_ns(self) -> int:
+        """The leader's wall clock at the last entry."""
+        return self.time_ns + self.date_lead_ns
+
+    def set_date(self, date_ns: int) -> None:
+        """Takes the date that the last entry states."""
+        self.date_lead_ns = date_ns - self.time_ns
+        self.changes.end_at(date_ns)
+
+    def time_at(self, wall_ns: int) -> int:
+        """The time of the log at the present date, to compare with times that the state has from entries."""
+        return max(self.time_ns, wall_ns - self.date_lead_ns)
 
     def relation(self, place: Place) -> Relation:
         """What a place is to the log that this state was made of."""
@@ -110,20 +126,20 @@ class CatalogState:
         result: TransactionResult | None = None
         try:
             if isinstance(command, Transaction):
-                result = run(self.store, Moment(index, self.time_ns), command)
+                result = run(self.store, Moment(index, self.time_ns, self.date_lead_ns), command)
                 if result.errors:
                     raise rolled_back(result)
             else:
-                self._do(command, Moment(index, self.time_ns))
+                self._do(command, Moment(index, self.time_ns, self.date_lead_ns))
         except RostraError as error:
             self.store.rollback()
             outcome, touched, keys = CommandOutcome(index, error, result), NOTHING_TOUCHED, NO_KEYS
         else:
             if self.store.effects:
-                self.changes.add(index, self.time_ns, self.store.effects, author)
+                self.changes.add(index, self.date_ns, self.store.effects, author)
             keys, touched = self.store.keys.commit(index), self.store.commit()
             if keys is not NO_KEYS:
-                self.changes.add_keys(index, self.time_ns, keys, author)
+                self.changes.add_keys(index, self.date_ns, keys, author)
             outcome = CommandOutcome(index, None, result)
             if touched:
                 self.topics.changed(index, touched)
@@ -160,9 +176,9 @@ class CatalogState:
         try:
             if self.staging is None:
                 raise Conflict("the restore was given up: it took too long, or was refused before")
-            self.staging.add(part, Moment(index, self.time_ns), self.store)
+            self.staging.add(part, Moment(index, self.time_ns, self.date_lead_ns), self.store)
             if part.last:
-                old, self.store = self.store, self.staging.finish(Moment(index, self.time_ns), self.store)
+                old, self.store = self.store, self.staging.finish(Moment(index, self.time_ns, self.date_lead_ns), self.store)
                 if part.keeps_indexes:  # a view of a key takes no state with a lower index than it has
                     self.store.keys.restored_at = index
                 keys = KeyChanges(removed=((b"", old.keys.detach()),))
@@ -170,7 +186,7 @@ class CatalogState:
                     self._set_autopilot(self.staging.autopilot)
                 self.topics = self._new_topics()
                 self.topics.load(index, ())
-                self.staging, self.changes, replaced = None, Changes(self.time_ns), True
+                self.staging, self.changes, replaced = None, Changes(self.date_ns), True
         except RostraError as error:
             outcome = CommandOutcome(index, error)
             if self.staging is not None and self.staging.restore_id == part.restore_id:

@@ -15,6 +15,7 @@ from itertools import takewhile
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.catalog.store.effects import PARTS_OF_MOVE, Effect, without_removed_checks
 from rostra.catalog.store.key_store import KeyChanges
@@ -47,7 +48,7 @@ class KeyEffect(Struct, frozen=True, gc=False):
 
 class Changes:
     """The latest changes, the oldest first. All after ``before_ns`` are in ``effects``, and all after ``keys_before_ns`` are in ``keys``.
-    These are times of the log; 0: since it began. ``has_authors``: the log is known to take the authors of commands."""
+    These are dates; 0: since it began. ``has_authors``: the log is known to take the authors of commands."""
 
     def __init__(self, before_ns: int = 0) -> None:
         self.effects: deque[Effect] = deque()
@@ -109,6 +110,16 @@ class Changes:
                     kept.append(KeyEffect(prefix, index, time_ns, author, len(records), is_prefix=True))
         while len(kept) > MAX_KEYS:
             self.keys_before_ns = kept.popleft().time_ns
+
+    def end_at(self, date_ns: int) -> None:
+        """Gives this date to the changes with a later one, after a clock was set back. So the changes stay in the order of their dates."""
+        self.before_ns, self.keys_before_ns = min(self.before_ns, date_ns), min(self.keys_before_ns, date_ns)
+        for effect in takewhile(lambda effect: effect.time_ns > date_ns, reversed(self.effects)):
+            effect.time_ns = date_ns
+        later = []
+        while self.keys and self.keys[-1].time_ns > date_ns:
+            later.append(replace(self.keys.pop(), time_ns=date_ns))
+        self.keys.extend(reversed(later))
 
     def locked_since(self) -> Mapping[bytes, int]:
         """When each key was last locked, in nanoseconds since 1970. A key that is locked but not in it was locked before."""

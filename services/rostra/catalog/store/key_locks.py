@@ -54,6 +54,11 @@ class KeyLocks:
         """The time of the log, in nanoseconds, from which on the key can be locked; 0: it is not delayed."""
         return self._delays.get(key, 0)
 
+    @property
+    def next_end_ns(self) -> int:
+        """No delay ends before this time of the log; 0: there is none."""
+        return self._ends[0][0] if self._delays else 0
+
     def set_delay(self, key: bytes, until_ns: int) -> None:
         """Keeps the key from being locked until then. 0 ends the delay."""
         self._journal.undo_with(partial(self.set_delay, key, self._delays.get(key, 0)))

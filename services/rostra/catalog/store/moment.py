@@ -6,7 +6,13 @@ from msgspec import Struct
 
 
 class Moment(Struct, frozen=True):
-    """Index and time of the log entry. The time is in nanoseconds since 1970, and never goes back."""
+    """Index and time of the log entry. The time is for durations, in nanoseconds, and never jumps (docs/design/consensus.md#time)."""
 
     index: int
     time_ns: int
+    date_lead_ns: int = 0
+
+    @property
+    def date_ns(self) -> int:
+        """The leader's wall clock. Older versions do not know it, so it is only for what is shown to people."""
+        return self.time_ns + self.date_lead_ns

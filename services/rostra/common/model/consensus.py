@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from msgspec import Struct, field
 
 from rostra.errors import RostraError
+
+DATE_BYTES: Final = 8
 
 
 class Proposal(Struct, frozen=True):
@@ -48,12 +50,24 @@ class Committed(Struct, frozen=True):
 
 
 class CommittedEntry(Struct, frozen=True):
-    """An entry of the log. ``data`` is empty if the entry is not for the state machine."""
+    """An entry of the log. ``data`` is empty if the entry is not for the state machine. ``date_ns``: the leader's wall clock at
+    ``time_ns``, if the entry is a no-op (docs/design/consensus.md#time)."""
 
     index: int
     term: int
     time_ns: int
     data: bytes
+    date_ns: int | None = None
+
+    @classmethod
+    def of_no_op(cls, index: int, term: int, time_ns: int, data: bytes) -> CommittedEntry:
+        """A leader before version 0.4 states no date: the times of its entries are dates."""
+        return cls(index, term, time_ns, b"", int.from_bytes(data) if len(data) == DATE_BYTES else time_ns)
+
+
+def encode_date(wall_ns: int) -> bytes:
+    """The data of a no-op. Older versions store it, and do not read it."""
+    return wall_ns.to_bytes(DATE_BYTES) if wall_ns > 0 else b""
 
 
 TakeEntries: TypeAlias = Callable[[Sequence[CommittedEntry]], bool]

@@ -4,6 +4,7 @@
 ``model``          values that core, storage and driver exchange
 ``messages``       the messages of Raft
 ``timing``         timeouts
+``clock``          the time and the date of entries; the comparison of wall clocks
 ``log``            the core's view of the log
 ``configuration``  the cluster membership and its history
 ``retention``      how large the log may grow, and how much of it stays after a snapshot

@@ -63,7 +63,8 @@ class AppendRequest(Header, frozen=True, tag=True):
 
     ``round`` increases with each turn in which the leader sends appends, so that a response identifies the send time that it confirms.
     ``NO_ANSWER``: the peer does not respond. ``grant``: the peer's read grant; None ends it. ``common_level``: the highest command
-    level that every member has told the leader that it understands; 0 if the leader does not know.
+    level that every member has told the leader that it understands; 0 if the leader does not know. ``clock_ms``: the servers' wall clock
+    (``WallClocks``); 0 if the leader does not tell.
     """
 
     round: int
@@ -73,6 +74,7 @@ class AppendRequest(Header, frozen=True, tag=True):
     entries: Sequence[Entry] = ()
     grant: ReadGrant | None = None
     common_level: int = 0
+    clock_ms: int = 0
 
     @property
     def is_notice(self) -> bool:
@@ -88,7 +90,7 @@ class AppendResponse(Header, frozen=True, tag=True):
 
     ``promise_s``: the sender grants no vote for this long after it received the request. ``command_level``: the newest command level that
     the sender understands. ``grant_requested``: the time of this answer by the sender's clock, if it wants a read grant; otherwise 0.
-    ``cannot_write``: the sender's disk is full.
+    ``cannot_write``: the sender's disk is full. ``clock_ms``: its wall clock; 0 if it does not tell.
     """
 
     round: int
@@ -99,6 +101,7 @@ class AppendResponse(Header, frozen=True, tag=True):
     command_level: int = 1
     grant_requested: float = 0.0
     cannot_write: bool = False
+    clock_ms: int = 0
 
 
 class SnapshotInstalled(Header, frozen=True, tag=True):

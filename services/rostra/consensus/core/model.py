@@ -48,7 +48,7 @@ class EntryKind(enum.IntEnum):
 class Entry(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """One entry of the log. ``kind`` is an ``EntryKind``, stored as a plain int since there are millions of entries.
 
-    ``time_ns`` is the leader's clock in Unix nanoseconds. It never decreases along the log. It is the only clock of the state machine.
+    ``time_ns`` is the time of the log, which never decreases (``clock``). The data of a no-op is the date (``encode_date``).
     """
 
     index: int

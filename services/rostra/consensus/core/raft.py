@@ -24,7 +24,9 @@ from typing import assert_never
 
 from msgspec import Struct
 
+from rostra.common.model.consensus import encode_date
 from rostra.consensus.core import events, messages
+from rostra.consensus.core.clock import LogClock, WallClocks
 from rostra.consensus.core.configuration import Configuration, ConfigurationHistory, decode_configuration
 from rostra.consensus.core.grants import GivenGrants, HeldGrant
 from rostra.consensus.core.lease import CLOCK_RATE_MARGIN, SendTimes
@@ -92,6 +94,8 @@ class Core:
         self.vote = state.vote
         self.cluster_id = state.cluster_id
         self.log = Log(reader, recovered, cached_bytes=self.options.cached_bytes)
+        self.clock = LogClock(self.log.last_time_ns, now)
+        self.wall = WallClocks()
         self.snapshot = recovered.snapshot
         covered = self.log.base_index if self.snapshot is None else self.snapshot.index
         self.commit_index = max(min(state.commit_index, self.log.last_index), covered)
@@ -223,6 +227,13 @@ class Core:
 
     # -- input: time -------------------------------------------------------------------------------------------------
 
+    def read_wall(self, wall_ns: int, now: float) -> None:
+        """Takes the wall clock, before the other input of a turn. A leader whose clock was set appends the new date."""
+        leads = self.role is Role.LEADER
+        self.wall.read(wall_ns, now, self.leader, leads=leads)
+        if leads and self._transfer is None and self.clock.needs_date(wall_ns, now):
+            self._append_no_op(now)
+
     def tick(self, now: float) -> None:
         """Handles timeouts. Must be called at ``deadline``; an earlier call is harmless."""
         if now >= self._no_vote_until:
@@ -251,7 +262,7 @@ class Core:
 
     # -- input: proposals, reads, membership -------------------------------------------------------------------------
 
-    def propose(self, commands: Sequence[bytes], wall_ns: int) -> int:
+    def propose(self, commands: Sequence[bytes], now: float) -> int:
         """Appends commands in order, at consecutive indexes, and returns the first index. They are not committed yet: the caller's entry is
         committed only if the committed entry at its index has the current term."""
         self._require_active_leadership()
@@ -261,7 +272,7 @@ class Core:
             raise Busy("too many entries are waiting for a quorum")
         assert commands
         index = self.log.last_index + 1
-        time_ns, term, kind = max(self.log.last_time_ns, wall_ns), self.term, int(EntryKind.COMMAND)
+        time_ns, term, kind = self._next_time_ns(now), self.term, int(EntryKind.COMMAND)
         self._append([Entry(each, term, kind, time_ns, data) for each, data in enumerate(commands, index)])
         return index
 
@@ -270,7 +281,7 @@ class Core:
         """A level that all members understand, as far as this server knows."""
         return max(self.configuration.level, self._common_level)
 
-    def require_level(self, level: int, wall_ns: int, now: float) -> None:
+    def require_level(self, level: int, now: float) -> None:
         """Must be called before commands of that level are proposed. The first time, every member must have told this server, or an
         earlier leader, that it understands the level. An entry before the commands then raises the level of the cluster, and versions that
         do not understand it can no longer take part."""
@@ -291,7 +302,7 @@ class Core:
             self._require_settled()
         except Conflict as error:
             raise NotReady(str(error)) from None  # this state ends soon, so the catalog proposes again
-        self._append_configuration(self.configuration.with_level(level), wall_ns, now)
+        self._append_configuration(self.configuration.with_level(level), now)
 
     def read_index(self, context: int, mode: ReadMode, now: float) -> None:
         """Asks for an index that is not lower than that of any write acknowledged before this call (section 6.4). The answer is a
@@ -336,7 +347,7 @@ class Core:
         """The answer to this read is no longer needed."""
         self._forwarded_reads.discard(context)
 
-    def change_membership(self, action: ChangeAction, member: Member, wall_ns: int, now: float, *, only_at_index: int = 0) -> int:
+    def change_membership(self, action: ChangeAction, member: Member, now: float, *, only_at_index: int = 0) -> int:
         """Appends the configuration after one single-server change, and returns its index (thesis section 4.1).
 
         Raises ``Conflict`` while an earlier change is not committed, and until an entry of this term is committed. Otherwise two leaders
@@ -349,7 +360,7 @@ class Core:
         configuration = self._changed(action, member, now)
         if configuration == self.configuration:
             return self.history.latest_index
-        return self._append_configuration(configuration, wall_ns, now)
+        return self._append_configuration(configuration, now)
 
     def _require_settled(self) -> None:
         if not self.term_confirmed:
@@ -357,10 +368,9 @@ class Core:
         if self.history.latest_index > self.commit_index:
             raise Conflict("another membership change is not committed yet")
 
-    def _append_configuration(self, configuration: Configuration, wall_ns: int, now: float) -> int:
+    def _append_configuration(self, configuration: Configuration, now: float) -> int:
         index = self.log.last_index + 1
-        time_ns = max(self.log.last_time_ns, wall_ns)
-        self._append([Entry(index, self.term, int(EntryKind.CONFIGURATION), time_ns, configuration.encode())])
+        self._append([Entry(index, self.term, int(EntryKind.CONFIGURATION), self._next_time_ns(now), configuration.encode())])
         self._use_configuration(index, configuration)
         self._synchronise_progress(now)
         self._advance_commit(now)
@@ -797,7 +807,7 @@ class Core:
         index = self.log.last_index + 1
         self._term_start_index = index
         # The no-op of section 6.4: a leader does not know the commit index before an entry of its own term is committed.
-        self._append([Entry(index, self.term, int(EntryKind.NO_OP), self.log.last_time_ns, b"")])
+        self._append_no_op(now)
         self._emit(events.BecameLeader(self.term, index))
 
     def _lose_sight_of_leader(self) -> None:
@@ -834,6 +844,7 @@ class Core:
         promise_s = self._hear_leader(request.sender, now)
         self._held_grant.stated(request.term, request.round, request.grant, now)
         self._common_level = request.common_level
+        self.wall.heard(request.sender, request.clock_ms, now)
         if entries and self.log.unstable_bytes > self.options.max_unstable_bytes:
             return  # The disk is too slow. Dropping the append is safe, since the leader repeats it.
         if previous < self.commit_index and entries:
@@ -860,6 +871,7 @@ class Core:
             command_level=self.options.command_level,
             grant_requested=self._held_grant.request(now),
             cannot_write=self.cannot_write,
+            clock_ms=self.wall.own_ms,
         )
         waiting = self._acknowledgement
         if last_new == 0 or (last_new <= self.log.stable_index and self._is_term_durable()):
@@ -886,6 +898,7 @@ class Core:
                 self._emit(events.LogTruncated(conflict, self.term))
             entries = entries[conflict - entries[0].index :]
         self.log.append(entries)
+        self.clock.set(self.log.last_time_ns, now)
         for index, configuration in configurations:
             if index >= entries[0].index:
                 self._use_configuration(index, configuration)
@@ -921,6 +934,7 @@ class Core:
             self.commit_index = meta.index
             if self.log.term(meta.index) != meta.term:
                 self.log.restore(meta.index, meta.term, meta.time_ns)
+                self.clock.set(meta.time_ns, now)
                 self.history.restore(meta.configuration_index, configuration)
                 self._pending_restore = self.snapshot = self._restored = meta
                 self._pending_snapshot = None
@@ -938,6 +952,14 @@ class Core:
         )
 
     # -- the leader (sections 3.5, 3.6, 10.2.1) ----------------------------------------------------------------------
+
+    def _next_time_ns(self, now: float) -> int:
+        return max(self.log.last_time_ns, self.clock.time_ns(now))
+
+    def _append_no_op(self, now: float) -> None:
+        wall_ns = self.wall.wall_ns
+        time_ns = max(self.log.last_time_ns, self.clock.state_date(wall_ns, now))
+        self._append([Entry(self.log.last_index + 1, self.term, int(EntryKind.NO_OP), time_ns, encode_date(wall_ns))])
 
     def _append(self, entries: Sequence[Entry]) -> None:
         size = size_of(entries)
@@ -1061,6 +1083,7 @@ class Core:
                 entries=entries,
                 grant=self._grants.of(peer),
                 common_level=self._common_level,
+                clock_ms=self.wall.agreed_ms,
             )
         )
         progress.sent(round_, previous + len(entries), size_of(entries), self.commit_index)
@@ -1083,6 +1106,7 @@ class Core:
                 commit_index=commit_index,
                 grant=None if round_ == NO_ANSWER else self._grants.of(peer),
                 common_level=self._common_level,
+                clock_ms=self.wall.agreed_ms,
             )
         )
 
@@ -1099,6 +1123,7 @@ class Core:
             return
         self._levels[response.sender] = response.command_level
         progress.cannot_write = response.cannot_write
+        self.wall.heard(response.sender, response.clock_ms, now)
         progress.answered(response.round, now, self._send_times.sent_at(response.round), response.promise_s)
         if not response.success:
             if progress.conflicts(response.round):

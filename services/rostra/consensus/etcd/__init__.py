@@ -7,6 +7,7 @@ The log:
 ``state``        what this server knows of the cluster, as read from etcd
 ``bootstrap``    the first transaction of a cluster
 ``follow``       catches up with the log, and watches it
+``clocks``       the time and the date for batches; the comparison of wall clocks
 ``write``        group commit
 ``reads``        linearizable reads
 ``office``       the lease of a server, and leadership

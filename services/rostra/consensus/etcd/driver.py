@@ -17,6 +17,7 @@ from typing import Final
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.model import PeerId, ReadMode
 from rostra.consensus.etcd.access import Access
+from rostra.consensus.etcd.clocks import Clocks
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Server
 from rostra.consensus.etcd.levels import raise_level
@@ -32,7 +33,7 @@ from rostra.consensus.service.proposals import Outcome
 from rostra.consensus.service.report import describe_configuration
 from rostra.consensus.service.view import Leadership
 from rostra.consensus.service.watch import Watched
-from rostra.errors import Conflict, NoLeader, NotLeader, Timeout, Unavailable, UnknownOutcome
+from rostra.errors import Conflict, NoLeader, NotLeader, RostraError, Timeout, Unavailable, UnknownOutcome
 
 log = logging.getLogger("rostra.consensus")
 
@@ -65,7 +66,8 @@ class EtcdConsensus:
         self._limits = limits
         self._follower = Follower(state, access, level=own.level, first_index=first_index, rng=rng)
         self._follower.on_change = self._changed
-        self._writer = Writer(self._follower, access, limits)
+        self._clocks = Clocks(state)
+        self._writer = Writer(self._follower, access, limits, self._clocks)
         self._reads = Reads(self._follower)
         self.state_machines = StateMachines(state, Snapshots(state, access, trailing=trailing, compact=compact), limits)
         self._office = Office(own, self._follower, self._writer, access, self._is_fit_to_lead, rng)
@@ -82,7 +84,9 @@ class EtcdConsensus:
                 tasks.create_task(self._reads.run(), name="etcd: reads")
                 tasks.create_task(self._office.run(), name="etcd: lease")
                 tasks.create_task(self._do_duties(), name="etcd: duties")
+                tasks.create_task(self._keep_date(), name="etcd: date")
         finally:
+            self._clocks.close()
             self.state_machines.close()
 
     def _changed(self) -> None:
@@ -92,6 +96,7 @@ class EtcdConsensus:
             if self._seen_cluster:
                 self.state_machines.detach_all()  # they ask for the cluster, and begin anew
             self._seen_cluster = state.cluster_id
+        self._clocks.follow()
         self.state_machines.wake()
         self._office.look()
         self._update_leadership()
@@ -133,6 +138,18 @@ class EtcdConsensus:
                 log.warning("no state machine attached: handing over leadership")
                 with contextlib.suppress(Unavailable):
                     await self._office.resign()
+
+    async def _keep_date(self) -> None:
+        """Appends the date when the leader's wall clock was set."""
+        while True:
+            await asyncio.sleep(DUTIES_S)
+            leadership = self._leadership.value
+            self._clocks.look(leads=leadership.is_leader)
+            if leadership.is_leader and self._clocks.needs_date():
+                try:
+                    await self._writer.state_date(leadership.term)
+                except RostraError:
+                    self._clocks.forget_date()
 
     def _is_fit_to_lead(self) -> bool:
         """A server without a state machine leaves the office to others for ``primary_grace_s``. If that is infinite, none is expected."""

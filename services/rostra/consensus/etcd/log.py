@@ -17,6 +17,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from rostra.common.model.consensus import encode_date
 from rostra.consensus.core.log import ENTRY_OVERHEAD, size_of
 from rostra.consensus.core.model import Entry, EntryKind
 from rostra.consensus.etcd.keys import Batch, Keys, encode_batch
@@ -54,6 +55,7 @@ class Log:
         self.last_index = 0
         self.last_term = 0
         self.last_time_ns = 0
+        self.last_clock_ms = 0
         self._bytes = 0
         """The size of all entries that were ever taken."""
         self._sought = b""
@@ -90,6 +92,7 @@ class Log:
         self._bytes_before.append(self._bytes)
         self.last = Place(first, batch.nonce, revision)
         self.last_index, self.last_term, self.last_time_ns = entries[-1].index, batch.term, batch.time_ns
+        self.last_clock_ms = batch.clock_ms
         self._bytes += size_of(entries)
         if batch.nonce == self._sought:
             self.found = first, batch.term
@@ -143,14 +146,14 @@ class Election(NamedTuple):
     lease: int
 
 
-def next_batch(log: Log, nonce: bytes, commands: Sequence[bytes], level: int, now_ns: int) -> Batch:
+def next_batch(log: Log, nonce: bytes, commands: Sequence[bytes], level: int, time_ns: int, wall_ns: int = 0) -> Batch:
     """Commands in the present term. Times never fall along the log."""
-    return Batch(nonce, log.last_term, max(now_ns, log.last_time_ns), level, EntryKind.COMMAND, list(commands))
+    return Batch(nonce, log.last_term, max(time_ns, log.last_time_ns), level, EntryKind.COMMAND, list(commands), wall_ns // 10**6)
 
 
-def first_of_term(log: Log, nonce: bytes, level: int, now_ns: int) -> Batch:
-    """The first entry of a new term."""
-    return Batch(nonce, log.last_term + 1, max(now_ns, log.last_time_ns), level, EntryKind.NO_OP, [b""])
+def no_op(log: Log, nonce: bytes, term: int, level: int, time_ns: int, wall_ns: int) -> Batch:
+    """An entry that states the date. Each term begins with one."""
+    return Batch(nonce, term, max(time_ns, log.last_time_ns), level, EntryKind.NO_OP, [encode_date(wall_ns)], wall_ns // 10**6)
 
 
 def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None = None) -> wire_pb2.TxnRequest:

@@ -20,10 +20,11 @@ from rostra.common.model.consensus import Committed
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.etcd.access import Access
+from rostra.consensus.etcd.clocks import Clocks
 from rostra.consensus.etcd.failures import OutOfSpace, Refused, TooLarge
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch
-from rostra.consensus.etcd.log import Election, append_request, first_of_term, next_batch
+from rostra.consensus.etcd.log import Election, append_request, next_batch, no_op
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import Outcome
@@ -50,12 +51,12 @@ class _Waiting(Struct):
 class Writer:
     """Appends the commands of this server's callers, in the order of ``add``."""
 
-    def __init__(self, follower: Follower, access: Access, limits: Limits, wall_ns: Callable[[], int] = time.time_ns) -> None:
+    def __init__(self, follower: Follower, access: Access, limits: Limits, clocks: Clocks) -> None:
         self._follower = follower
         self._log = follower.state.log
         self._access = access
         self._limits = limits
-        self._wall_ns = wall_ns
+        self._clocks = clocks
         self._waiting: deque[_Waiting] = deque()
         self._count = 0
         self._size = 0
@@ -109,11 +110,23 @@ class Writer:
             nonce = secrets.token_bytes(NONCE_BYTES)
             place = await self._commit(
                 nonce,
-                lambda: first_of_term(self._log, nonce, self._level, self._wall_ns()),
+                lambda: no_op(self._log, nonce, self._log.last_term + 1, self._level, *self._clocks.for_no_op(nonce)),
                 lambda: True,
                 lambda batch: Election(leader(batch.term), lease),
             )
             return 0 if place is None else place[1]
+
+    async def state_date(self, term: int) -> None:
+        """Appends the date as the leader of that term. Raises ``RostraError``."""
+
+        def make() -> Batch:
+            if term != self._log.last_term:
+                raise NotLeader
+            return no_op(self._log, nonce, term, self._level, *self._clocks.for_no_op(nonce))
+
+        async with self._turn:
+            nonce = secrets.token_bytes(NONCE_BYTES)
+            await self._commit(nonce, make, lambda: True)
 
     def _next_group(self) -> list[_Waiting]:
         """The first callers, as many as fit into a batch. All of a group want the same term, or any."""
@@ -149,7 +162,7 @@ class Writer:
         def make() -> Batch:
             if only_in_term and only_in_term != self._log.last_term:
                 raise NotLeader
-            return next_batch(self._log, nonce, commands, self._level, self._wall_ns())
+            return next_batch(self._log, nonce, commands, self._level, *self._clocks.for_commands(nonce))
 
         try:
             place = await self._commit(nonce, make, is_wanted)

@@ -113,10 +113,10 @@ class KeepsLeaseOverTransfer(NeverStepsDown):
 class ChangesOverlap(Core):
     """Changes the membership while an earlier change is not committed."""
 
-    def change_membership(self, action: ChangeAction, member: Member, wall_ns: int, now: float, *, only_at_index: int = 0) -> int:
+    def change_membership(self, action: ChangeAction, member: Member, now: float, *, only_at_index: int = 0) -> int:
         commit, self.commit_index = self.commit_index, max(self.commit_index, self.log.last_index)
         try:
-            return super().change_membership(action, member, wall_ns, now, only_at_index=only_at_index)
+            return super().change_membership(action, member, now, only_at_index=only_at_index)
         finally:
             self.commit_index = commit
 

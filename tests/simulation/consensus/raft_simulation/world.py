@@ -526,7 +526,7 @@ class World:
             return
         action, peer = rng.choice(actions)
         try:
-            core.change_membership(action, Member(peer, Suffrage.LEARNER, peer.node_id), self._wall(), leader.clock)
+            core.change_membership(action, Member(peer, Suffrage.LEARNER, peer.node_id), leader.clock)
         except RostraError:
             self.counts["changes refused"] += 1
             return
@@ -553,9 +553,6 @@ class World:
         others = sorted(core.configuration.voters - {core.id})
         return [(ChangeAction.REMOVE, peer) for peer in others] if len(others) > 1 else []
 
-    def _wall(self) -> int:
-        return int(self.now * 1e9) + self.rng.randint(-(10**9), 10**9)
-
     def _take_snapshot(self) -> None:
         server = self.rng.choice(list(self.servers.values()))
         if not server.up or server.applied < server.core.log.first_index:
@@ -581,7 +578,7 @@ class World:
             self._commands += 1
             commands.append(b"command %d " % self._commands + bytes(self.rng.randint(0, 60)))
         try:
-            first = server.core.propose(commands, self._wall())
+            first = server.core.propose(commands, server.clock)
         except RostraError:
             return
         for index in range(first, first + len(commands)):

@@ -122,7 +122,7 @@ def test_a_follower_is_removed_only_when_its_grant_has_ended() -> None:
     cluster, leader, follower = granted(2)
     cluster.cut = {"n2"}
     member = leader.core.configuration.by_id[follower.id]
-    index = leader.core.change_membership(ChangeAction.REMOVE, member, 0, cluster.now)
+    index = leader.core.change_membership(ChangeAction.REMOVE, member, cluster.now)
     leader.pump()
     assert leader.core.configuration.voters == {leader.id}
     assert leader.core.commit_index < index

@@ -32,7 +32,7 @@ def rolled(cluster: Cluster, name: str, options: Options) -> Server:
 
 
 def use(leader: Server, level: int = 2) -> None:
-    leader.core.require_level(level, 1, leader.cluster.now)
+    leader.core.require_level(level, leader.cluster.now)
     leader.propose(b"new")
     leader.cluster.deliver()
 
@@ -128,7 +128,7 @@ def test_a_member_that_nobody_has_heard_is_not_taken_to_understand_what_the_othe
     cluster = Cluster(3, NEW)
     leader = cluster.elect("n1")
     cluster.advance(0.2)
-    leader.core.change_membership(ChangeAction.ADD_LEARNER, Member(leader.id._replace(node_id="n4"), Suffrage.LEARNER), 1, cluster.now)
+    leader.core.change_membership(ChangeAction.ADD_LEARNER, Member(leader.id._replace(node_id="n4"), Suffrage.LEARNER), cluster.now)
     cluster.advance(0.2)
     with pytest.raises(Unsupported, match="server n4 does not answer"):
         use(after_a_power_cut(cluster))
@@ -158,7 +158,7 @@ def test_an_old_version_takes_no_entry_nor_snapshot_of_a_newer_cluster() -> None
     follower = cluster["n2"]
     follower.core.options = replace(NEW, command_level=1)  # as if it had been rolled back in the moment of the first use
     before = follower.core.log.last_index
-    leader.core.require_level(2, 1, cluster.now)
+    leader.core.require_level(2, cluster.now)
     leader.pump()
     with pytest.raises(Unsupported, match="level 2"):
         cluster.deliver()
@@ -190,7 +190,7 @@ def test_the_level_stays_over_changes_of_the_membership_and_never_falls() -> Non
     leader = cluster.elect("n1")
     cluster.deliver()
     use(leader)
-    leader.core.change_membership(ChangeAction.REMOVE, Member(cluster["n3"].id, Suffrage.VOTER), 1, cluster.now)
+    leader.core.change_membership(ChangeAction.REMOVE, Member(cluster["n3"].id, Suffrage.VOTER), cluster.now)
     leader.pump()
     cluster.deliver()
     assert leader.core.configuration.level == 2
@@ -203,12 +203,12 @@ def test_raising_the_level_waits_for_a_change_under_way_and_for_office() -> None
     leader = cluster.elect("n1")
     cluster.deliver()
     newcomer = Member(leader.id._replace(node_id="n4", store_id="s4"), Suffrage.LEARNER)
-    leader.core.change_membership(ChangeAction.ADD_LEARNER, newcomer, 1, cluster.now)
+    leader.core.change_membership(ChangeAction.ADD_LEARNER, newcomer, cluster.now)
     with pytest.raises(Unsupported, match="server n4 does not answer"):
-        leader.core.require_level(2, 1, cluster.now)
+        leader.core.require_level(2, cluster.now)
     leader.core.step(AppendResponse(CLUSTER, newcomer.id, leader.id, leader.core.term, 0, True, 0, command_level=2), cluster.now)
     with pytest.raises(NotReady, match="not committed yet"):
-        leader.core.require_level(2, 1, cluster.now)
+        leader.core.require_level(2, cluster.now)
     with pytest.raises(NotLeader):
-        cluster["n2"].core.require_level(2, 1, cluster.now)
+        cluster["n2"].core.require_level(2, cluster.now)
     assert cluster["n2"].core.role is Role.FOLLOWER

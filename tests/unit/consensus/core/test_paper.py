@@ -508,7 +508,7 @@ def learner(name: str) -> Member:
 
 
 def change(server: Server, action: ChangeAction, member: Member) -> int:
-    index = server.core.change_membership(action, member, 1, server.cluster.now)
+    index = server.core.change_membership(action, member, server.cluster.now)
     server.pump()
     return index
 
@@ -1195,9 +1195,10 @@ def test_a_leader_whose_disk_or_quorum_does_not_keep_up_refuses_proposals() -> N
         leader.propose(b"x")
 
 
-def test_timestamps_never_fall_even_when_the_wall_clock_does() -> None:
+def test_timestamps_never_fall_even_when_the_clock_does() -> None:
     cluster = Cluster(3)
     leader = cluster.elect("n1")
-    for wall in (500, 100, 700):
-        leader.core.propose([b"x"], wall)
-    assert [entry.time_ns for entry in leader.core.log.slice(3, 6)] == [500, 500, 700]
+    for later_s in (5, 1, 7):
+        leader.core.propose([b"x"], cluster.now + later_s)
+    first, *others = (entry.time_ns for entry in leader.core.log.slice(2, 6))
+    assert [round((each - first) / 1e9) for each in others] == [5, 5, 7]

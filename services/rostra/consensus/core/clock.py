@@ -1,0 +1,92 @@
+"""The two times of the log (docs/design/consensus.md#time), and the comparison of the servers' wall clocks.
+
+The *time* of an entry is a stopwatch: that of the entry before it, plus what has passed since by a monotonic clock. Only a new log takes
+it from the wall clock. The *date* is the leader's wall clock. A no-op states it, and it runs on with the time until the next no-op.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.consensus.core.model import PeerId
+
+STEP_NS: Final = 10**9
+"""A wall clock that has moved this far against the time of the log was set."""
+COMPARE_S: Final = 1.0
+FRESH_S: Final = 3.0
+"""What a peer said about its clock counts for this long."""
+
+
+class LogClock:
+    """The time for the next entry. It never runs ahead of real time, so no duration ends early: what this server has not seen pass, such
+    as the time in which it was down, is left out."""
+
+    def __init__(self, time_ns: int, now: float) -> None:
+        self._time_ns, self._at = time_ns, now
+        self._date_lead_ns: int | None = None
+
+    def set(self, time_ns: int, now: float) -> None:
+        """Continues from the last entry of the log. Call it for entries of other servers only: the way of an own entry into the log
+        takes time, which would be lost."""
+        self._time_ns, self._at = time_ns, now
+
+    def time_ns(self, now: float) -> int:
+        """The time of an entry that is made ``now``."""
+        return self._time_ns + max(0, round((now - self._at) * 1e9))
+
+    def state_date(self, wall_ns: int, now: float) -> int:
+        """Returns the time for a no-op that states the date ``wall_ns``."""
+        if not self._time_ns:
+            self.set(wall_ns, now)
+        time_ns = self.time_ns(now)
+        self._date_lead_ns = wall_ns - time_ns
+        return time_ns
+
+    def forget_date(self) -> None:
+        """The last no-op may not be in the log."""
+        self._date_lead_ns = None
+
+    def needs_date(self, wall_ns: int, now: float) -> bool:
+        """Whether the date of the log may differ from this wall clock."""
+        return self._date_lead_ns is None or abs(wall_ns - self.time_ns(now) - self._date_lead_ns) > STEP_NS
+
+
+class WallClocks:
+    """This server's wall clock, and how it compares with the others'. The leader tells the followers the median of all clocks, so only a
+    server whose clock is the odd one finds a difference.
+
+    ``wall_ns`` is 0 until the first ``read``. ``lead_s``: how far it is ahead of the servers' clock; None: unknown.
+    """
+
+    def __init__(self) -> None:
+        self.wall_ns = 0
+        self.lead_s: float | None = None
+        self._heard: dict[PeerId, tuple[float, float]] = {}
+        self._compare_at = 0.0
+
+    @property
+    def own_ms(self) -> int:
+        """What a follower tells."""
+        return max(0, self.wall_ns // 10**6)
+
+    @property
+    def agreed_ms(self) -> int:
+        """What the leader tells."""
+        return max(0, self.own_ms - round((self.lead_s or 0.0) * 1000))
+
+    def heard(self, peer: PeerId, clock_ms: int, now: float) -> None:
+        """Takes the clock in a message. 0: the peer's version does not tell it."""
+        self._heard[peer] = (self.wall_ns / 1e9 - clock_ms / 1e3 if clock_ms else 0.0, now)
+
+    def read(self, wall_ns: int, now: float, leader: PeerId | None, *, leads: bool) -> None:
+        """Takes the present wall clock."""
+        self.wall_ns = wall_ns
+        if now < self._compare_at:
+            return
+        self._compare_at = now + COMPARE_S
+        self._heard = {peer: (lead_s, at) for peer, (lead_s, at) in self._heard.items() if now - at < FRESH_S}
+        if leads:
+            leads_s = sorted([0.0, *(lead_s for lead_s, _ in self._heard.values())])
+            self.lead_s = min(leads_s[(len(leads_s) - 1) // 2], leads_s[len(leads_s) // 2], key=abs)
+        else:
+            self.lead_s = self._heard[leader][0] if leader in self._heard else None
