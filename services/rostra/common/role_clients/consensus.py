@@ -297,7 +297,9 @@ def _error(message: Any) -> RostraError | None:
 
 def _entries(message: consensus_pb2.CommittedEntries) -> Entries:
     entries = [
-        CommittedEntry(one.index, one.term, one.time_ns, one.data if one.kind == raft_pb2.ENTRY_KIND_COMMAND else b"")
+        CommittedEntry.of_no_op(one.index, one.term, one.time_ns, one.data)
+        if one.kind == raft_pb2.ENTRY_KIND_NO_OP
+        else CommittedEntry(one.index, one.term, one.time_ns, one.data if one.kind == raft_pb2.ENTRY_KIND_COMMAND else b"")
         for one in message.entries
     ]
     return Entries(entries, message.commit_index)

@@ -28,6 +28,7 @@ def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
             body = to.append_request
             body.round, body.previous_log_index, body.previous_log_term = message.round, message.previous_index, message.previous_term
             body.commit_index, body.common_level = message.commit_index, message.common_level
+            body.clock_ms = message.clock_ms
             if message.entries:
                 body.entries.extend(_entries_to_proto(message.entries))
             if message.grant is not None:
@@ -44,6 +45,7 @@ def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
                     command_level=message.command_level,
                     grant_requested_us=int(message.grant_requested * 1e6),
                     cannot_write=message.cannot_write,
+                    clock_ms=message.clock_ms,
                 )
             )
         case messages.VoteRequest():
@@ -125,6 +127,7 @@ def _append_request(head: Head, message: raft_pb2.RaftMessage) -> Message:
         entries=entries,
         grant=_read_grant(body.read_grant) if body.HasField("read_grant") else None,
         common_level=body.common_level,
+        clock_ms=check_count(body.clock_ms),
     )
 
 
@@ -155,6 +158,7 @@ def _append_response(head: Head, message: raft_pb2.RaftMessage) -> Message:
         command_level=body.command_level or 1,
         grant_requested=check_count(body.grant_requested_us) / 1e6,
         cannot_write=body.cannot_write,
+        clock_ms=check_count(body.clock_ms),
     )
 
 

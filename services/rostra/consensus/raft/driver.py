@@ -20,6 +20,7 @@ from typing import Final
 from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.telemetry.clock_check import SERVER_PATIENCE_S, ClockCheck
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.events import Event
 from rostra.consensus.core.messages import AppendRequest, Contradiction, Message
@@ -73,6 +74,7 @@ class Consensus:
         self._limits = limits or Limits()
         self._clock = clock
         self._wall_ns = wall_ns
+        self._clock_check = ClockCheck(SERVER_PATIENCE_S)
         self.core = Core(
             recovered=store.recover(),
             node_id=node_id,
@@ -142,6 +144,7 @@ class Consensus:
 
     def _stop(self) -> None:
         self._stopped = True
+        self._clock_check.end()
         if self._timer is not None:
             self._timer.cancel()
         self._proposer.give_up()
@@ -210,6 +213,8 @@ class Consensus:
     def _turn(self) -> None:
         now = self._clock()
         core = self.core
+        core.read_wall(self._wall_ns(), now)
+        self._clock_check.compare(core.wall.lead_s, now)
         if self._inbox:
             inbox, self._inbox = self._inbox, []
             began = time.perf_counter()
@@ -225,7 +230,7 @@ class Consensus:
             number, self._completed = self._completed, 0
             core.persisted(number, now)
         if now >= self._gathers_until():
-            self._proposer.append_all(self._wall_ns(), now)
+            self._proposer.append_all(now)
         self._reads.ask(core, self._clock)
         if now >= core.heartbeat_at:
             HEARTBEAT_DELAY.observe(now - core.heartbeat_at)
@@ -489,7 +494,7 @@ class Consensus:
         oldest_ns = self.core.log.base_time_ns
         if self.core.role is not Role.LEADER or not oldest_ns:
             return 0.0
-        return max(0.0, (self._wall_ns() - oldest_ns) / 1e9)
+        return max(0.0, (self.core.clock.time_ns(self._clock()) - oldest_ns) / 1e9)
 
     @property
     def applied_index(self) -> int:
@@ -510,7 +515,7 @@ class Consensus:
 
     async def change_membership(self, action: ChangeAction, member: Member, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
         """Makes one single-server change, and returns its index when it is committed. Raises ``UnknownOutcome`` after ``timeout_s``."""
-        index = self.core.change_membership(action, member, self._wall_ns(), self._clock(), only_at_index=only_at_index)
+        index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)
         future = self._proposer.follow(index, self._clock())
         self.wake()
         if index <= self.core.commit_index:

@@ -91,7 +91,7 @@ class Proposer:
             return -math.inf
         return self._answered_at + min(sync_s * GATHER_PART, GATHER_S)
 
-    def append_all(self, wall_ns: int, now: float) -> None:
+    def append_all(self, now: float) -> None:
         """Appends all waiting proposals to the log, in one batch."""
         if not self._waiting:
             return
@@ -102,12 +102,12 @@ class Proposer:
         for one in waiting:
             if one.only_in_term and one.only_in_term != core.term:
                 _fail(one.future, NotLeader("" if core.leader is None else core.leader.node_id))
-            elif not one.future.done() and self._is_understood(one, wall_ns, now):
+            elif not one.future.done() and self._is_understood(one, now):
                 accepted.append(one)
         if not accepted:
             return
         try:
-            first = core.propose([command for one in accepted for command in one.commands], wall_ns)
+            first = core.propose([command for one in accepted for command in one.commands], now)
         except RostraError as error:
             for one in accepted:
                 _fail(one.future, error)
@@ -119,12 +119,12 @@ class Proposer:
         RAFT.count("raft.apply", count)
         RAFT.set("raft.leader.dispatchNumLogs", count)
 
-    def _is_understood(self, one: _Waiting, wall_ns: int, now: float) -> bool:
+    def _is_understood(self, one: _Waiting, now: float) -> bool:
         """Whether every server can apply the commands. If not, they are refused."""
         if one.level <= self._core.configuration.level:
             return True
         try:
-            self._core.require_level(one.level, wall_ns, now)
+            self._core.require_level(one.level, now)
         except RostraError as error:
             _fail(one.future, error)
             return False

@@ -47,19 +47,26 @@ def configuration_to_proto(configuration: Configuration) -> raft_pb2.Configurati
 def committed(entries: Iterable[Entry]) -> list[CommittedEntry]:
     """Entries for a state machine in this process."""
     return [
-        CommittedEntry(entry.index, entry.term, entry.time_ns, entry.data if entry.kind == EntryKind.COMMAND else b"") for entry in entries
+        CommittedEntry(entry.index, entry.term, entry.time_ns, entry.data) if entry.kind == EntryKind.COMMAND else _without_command(entry)
+        for entry in entries
     ]
 
 
+def _without_command(entry: Entry) -> CommittedEntry:
+    if entry.kind == EntryKind.NO_OP:
+        return CommittedEntry.of_no_op(entry.index, entry.term, entry.time_ns, entry.data)
+    return CommittedEntry(entry.index, entry.term, entry.time_ns, b"")
+
+
 def entries_to_proto(entries: Iterable[Entry]) -> list[raft_pb2.LogEntry]:
-    """Entries for a state machine. Only commands carry data, since a state machine needs no other."""
+    """Entries for a state machine. Configurations have no data, since a state machine does not need them."""
     return [
         raft_pb2.LogEntry(
             index=entry.index,
             term=entry.term,
             kind=_KINDS[entry.kind],
             time_ns=entry.time_ns,
-            data=entry.data if entry.kind == EntryKind.COMMAND else b"",
+            data=b"" if entry.kind == EntryKind.CONFIGURATION else entry.data,
         )
         for entry in entries
     ]
