@@ -111,7 +111,7 @@ class Command(_message.Message):
 
     @_builtins.property
     def expire_tokens(self) -> Global___ExpireTokens:
-        """Remove all tokens that have expired at the time of the entry."""
+        """Remove all tokens that have expired at the time of the entry. Only versions before 0.4 propose it."""
 
     @_builtins.property
     def set_query(self) -> Global___SetQuery:
@@ -480,10 +480,13 @@ class AdmitNode(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     INVITATION_ID_FIELD_NUMBER: _builtins.int
     REPLACED_INDEX_FIELD_NUMBER: _builtins.int
+    DATE_NS_FIELD_NUMBER: _builtins.int
     invitation_id: _builtins.str
     """The accessor ID of the invitation, which must be valid. Empty: a server stores its own token."""
     replaced_index: _builtins.int
     """The modify index of the token that is replaced; 0: there must be none."""
+    date_ns: _builtins.int
+    """The proposer's wall clock in Unix nanoseconds, by which the invitation must be valid; 0: the time of the entry. Needs level 4."""
     @_builtins.property
     def token(self) -> _acl_pb2.AclToken:
         """The token."""
@@ -494,10 +497,11 @@ class AdmitNode(_message.Message):
         token: _acl_pb2.AclToken | None = ...,
         invitation_id: _builtins.str = ...,
         replaced_index: _builtins.int = ...,
+        date_ns: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["invitation_id", b"invitation_id", "replaced_index", b"replaced_index", "token", b"token"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["date_ns", b"date_ns", "invitation_id", b"invitation_id", "replaced_index", b"replaced_index", "token", b"token"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -775,6 +779,7 @@ class StatePreamble(_message.Message):
     TIME_NS_FIELD_NUMBER: _builtins.int
     FORGOTTEN_FLOOR_FIELD_NUMBER: _builtins.int
     KEYS_RESTORED_AT_FIELD_NUMBER: _builtins.int
+    DATE_LEAD_NS_FIELD_NUMBER: _builtins.int
     format_version: _builtins.int
     """Format version; 1 today."""
     applied_index: _builtins.int
@@ -787,6 +792,8 @@ class StatePreamble(_message.Message):
     """Every forgotten topic last changed at this index or before."""
     keys_restored_at: _builtins.int
     """Index of the restore that brought keys with lower indexes of their own; 0: there was none."""
+    date_lead_ns: _builtins.int
+    """How far the date is ahead of time_ns. It is only shown to people, so it needs no level."""
     def __init__(
         self,
         *,
@@ -796,10 +803,11 @@ class StatePreamble(_message.Message):
         time_ns: _builtins.int = ...,
         forgotten_floor: _builtins.int = ...,
         keys_restored_at: _builtins.int = ...,
+        date_lead_ns: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "applied_term", b"applied_term", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "time_ns", b"time_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "time_ns", b"time_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

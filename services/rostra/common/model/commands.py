@@ -94,6 +94,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.AclToken.name": 3,
     "rostra.v1.AclToken.invitation": 3,
     "rostra.v1.AclAuthMethod.token_name_format": 3,
+    "rostra.v1.AdmitNode.date_ns": 4,
     **{f"rostra.v1.CheckDefinition.{kind.field}": kind.level for kind in CHECK_KINDS if kind.level > 1},
 }
 """The levels of fields that were added to commands or records after level 1. The key is the field's full name in the contract, for example
