@@ -22,7 +22,7 @@ CORES = {
     "views/barriers views/near_leader views/publisher views/rebalance views/session views/view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
-    "catalog": "store/* core/* acl/writes acl/copies acl/first_token serving/idle_commands "
+    "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "
     " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
     "console/impact console/locks console/overview console/rows console/window driver/watched_keys "

@@ -5,7 +5,7 @@
 ``read_only``             the built-in policy that may read everything, pure
 ``logins``                verifies credentials
 ``admissions``            makes invitations, and decides which machines join
-``leader``                begins access control, and removes expired tokens
+``leader``                begins access control, and removes expired tokens; ``expired_tokens`` says when, pure
 ``primary``               forwards writes to the primary datacenter
 ``replica``               copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure
 ``replication_servicer``  AclReplicationService: what other datacenters copy, and how the copies here are

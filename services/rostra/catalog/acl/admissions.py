@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
@@ -33,6 +34,7 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import acting_for
+from rostra.common.telemetry.clock_check import BOUND_S
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
 from rostra.v1 import common_pb2
 
@@ -132,7 +134,7 @@ class Admissions:
                 return terms
             if not is_own:
                 self._require_free(node, old, terms)
-            recording.outcome = CommandOutcome(await self._parts.writes.write(AdmitNode(token, invited, old.modify_index if old else 0)))
+            recording.outcome = CommandOutcome(await self._use(AdmitNode(token, invited, old.modify_index if old else 0)))
         return terms
 
     async def keep_own_token(self) -> None:
@@ -151,6 +153,23 @@ class Admissions:
     @property
     def _store(self) -> Store:
         return self._parts.driver.state.store
+
+    async def _use(self, command: AdmitNode) -> int:
+        """Writes the command. It gets a date only if the time of the log is so far ahead that a valid invitation is refused, because a
+        date needs level 4."""
+        try:
+            return await self._parts.writes.write(command)
+        except PermissionDenied:
+            invited, now_ns = self._store.access.tokens.get(command.invitation_id), self._clock_ns()
+            time_ns = self._parts.driver.state.time_ns
+            if invited is None or invited.is_expired(now_ns) or not invited.is_expired(time_ns) or time_ns - now_ns < BOUND_S * SECOND_NS:
+                raise
+        return await self._parts.writes.write(replace(command, date_ns=now_ns))
+
+    def _is_recent(self, created_ns: int) -> bool:
+        """``created_ns`` is a time of the log, or a date if the command had one."""
+        now_ns = self._clock_ns()
+        return any(abs(each - created_ns) < ARRIVAL_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
     def _own_token_command(self) -> AdmitNode | None:
         token = self._token(self._parts.identity.name, self._settings.own_secret, "the authority's key")
@@ -184,7 +203,7 @@ class Admissions:
         if (
             any(fold(each.name) == name and each.status not in gone for each in self._members.members.values())
             or (name in store.nodes and (health is None or health.status is not HealthStatus.CRITICAL))
-            or (old is not None and self._clock_ns() - old.create_time_ns < ARRIVAL_NS)
+            or (old is not None and self._is_recent(old.create_time_ns))
         ):
             raise Conflict(f"a living node has the name {node}: choose another with -node, or wait until that node has left or failed")
         if not terms.for_servers and (name, CONSUL_SERVICE) in store.services:

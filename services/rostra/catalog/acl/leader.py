@@ -8,13 +8,14 @@ import asyncio
 import logging
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from rostra.catalog.acl.expired_tokens import RemovalDate
 from rostra.catalog.acl.first_token import check_first_token
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.model.access import MANAGEMENT_POLICY, BeginAccess, ExpireTokens, Token, digest
+from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, Token, digest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import RostraError
@@ -24,7 +25,10 @@ log = logging.getLogger("rostra.catalog")
 TRY_AGAIN_S: Final = 1.0
 """Pause after a write failed, and shortest time between two removals of expired tokens."""
 LONGEST_SLEEP_S: Final = 3600.0
+LOOK_S: Final = 60.0
 """The clock may be set while the leader waits for the next token to expire."""
+MAX_REMOVALS: Final = 256
+"""Expired tokens that are removed in one step."""
 
 
 class AccessLeader:
@@ -38,6 +42,7 @@ class AccessLeader:
         self._settings = settings
         self._clock_ns = clock_ns
         self._last_problem = ""
+        self._removal_date = RemovalDate()
 
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
         """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
@@ -80,8 +85,8 @@ class AccessLeader:
             if (command := self._beginning()) is not None:
                 await self._writes.write(command, only_in_term=term)
             tokens = self._driver.state.store.access.tokens
-            if 0 < tokens.next_expiration_ns <= self._clock_ns():
-                await self._writes.write(ExpireTokens(), only_in_term=term)
+            date_ns = self._removal_date.at(self._clock_ns(), self._driver.state.time_ns, asyncio.get_running_loop().time())
+            await self._remove(tokens.expired(date_ns, MAX_REMOVALS), term)
         except RostraError as error:
             if str(error) != self._last_problem:
                 self._last_problem = str(error)
@@ -90,7 +95,14 @@ class AccessLeader:
         self._last_problem = ""
         if not tokens.next_expiration_ns:
             return LONGEST_SLEEP_S
-        return min(max((tokens.next_expiration_ns - self._clock_ns()) / 1e9, TRY_AGAIN_S), LONGEST_SLEEP_S)
+        return min(max((tokens.next_expiration_ns - date_ns) / 1e9, TRY_AGAIN_S), LOOK_S)
+
+    async def _remove(self, accessor_ids: Sequence[str], term: int) -> None:
+        """Names each token, because ``ExpireTokens`` would judge by the time of the log, which may be ahead."""
+        writes = (self._writes.write(RemoveAccess(AccessKind.TOKEN, each), only_in_term=term) for each in accessor_ids)
+        for outcome in await asyncio.gather(*writes, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
 
     def _beginning(self) -> BeginAccess | None:
         """The command that creates what is missing, or None."""

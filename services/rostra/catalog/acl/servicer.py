@@ -206,7 +206,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         record = find_record(self._tables, kind, request.id, request.name)
         if record is None and kind is AccessKind.POLICY and read_only.is_meant(request.id, request.name):
             record = read_only.unstored(self._tables)
-        if record is None:
+        if record is None or self._has_expired(record):
             raise NotFound(NOT_FOUND)
         answer = acl_pb2.GetAclRecordResponse(record=access_record_to_proto(_visible(record, caller)), meta=meta)
         if request.expanded and isinstance(record, Token):
@@ -218,11 +218,15 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAclRecords(self, request: acl_pb2.ListAclRecordsRequest, context: Any) -> acl_pb2.ListAclRecordsResponse:
         kind = access_kind_from_proto(request.kind)
-        test = Filters(
+        matches = Filters(
             request.policy, request.role, request.auth_method, request.service, request.options.filter, request.invitations
         ).test(kind)
         meta, caller = await self._wait(request.options, request.header)
         show = partial(_visible, caller=caller)
+
+        def test(record: AccessRecord) -> bool:
+            return matches(record) and not self._has_expired(record)
+
         records, next_page = await list_page(
             self._tables, kind, test, show, after=request.after, paged=request.paged, secrets=request.with_secrets
         )
@@ -304,7 +308,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 if not is_repeated:
                     await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
                     await self._access_leader.bootstrap(wish, header.request_id)
-                made = made_token(self._state.store, wish, self._clock_ns() - REPEAT_NS if is_repeated else 0)
+                made = made_token(self._state.store, wish, self._state.time_at(self._clock_ns()) - REPEAT_NS if is_repeated else 0)
                 recording.outcome = CommandOutcome(made.create_index)
             return token_to_proto(shown(self._tables, made))
 
@@ -317,6 +321,10 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has made
             return await answer(is_repeated=True)
         return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header))
+
+    def _has_expired(self, record: AccessRecord) -> bool:
+        """The leader may remove such a token only later (``expired_tokens``)."""
+        return isinstance(record, Token) and record.is_expired(self._clock_ns())
 
     def _writer(self, new_id: uuid.UUID) -> AccessWriter:
         return AccessWriter(self._tables, self._clock_ns(), lambda: str(new_id), lambda: str(uuid.uuid4()))

@@ -154,7 +154,7 @@ def create_built_in(store: Store, moment: Moment) -> None:
 
 
 def expire_tokens(store: Store, moment: Moment) -> None:
-    """Removes the tokens that have expired, at most ``MAX_EXPIRED``."""
+    """Removes the tokens that have expired, at most ``MAX_EXPIRED``. Only leaders before version 0.4 propose it."""
     for key in store.access.tokens.expired(moment.time_ns, MAX_EXPIRED):
         store.access.tokens.set(key, None)
 
@@ -162,19 +162,19 @@ def expire_tokens(store: Store, moment: Moment) -> None:
 def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
     """Stores the token of a node and counts the use of the invitation, both or neither."""
     create_built_in(store, moment)
-    tokens, key = store.access.tokens, access_key(command.token)
+    tokens, key, date_ns = store.access.tokens, access_key(command.token), command.date_ns or moment.time_ns
     old = tokens.get(key)
     if (old.modify_index if old is not None else 0) != command.replaced_index:
         raise Conflict("another machine has just been admitted with this node name")
     if command.invitation_id:
         invited = tokens.get(command.invitation_id)
-        if invited is None or (terms := invited.invitation) is None or invited.is_expired(moment.time_ns):
+        if invited is None or (terms := invited.invitation) is None or invited.is_expired(date_ns):
             raise PermissionDenied("the invitation has just expired or been revoked")
         if 0 < terms.max_uses <= terms.uses:
             raise PermissionDenied(f"the invitation is used up: it has admitted {terms.uses} of {terms.max_uses} machines")
         tokens.set(command.invitation_id, _at(moment, replace(invited, invitation=replace(terms, uses=terms.uses + 1)), invited))
     tokens.set(key, None)
-    tokens.set(key, _at(moment, replace(_new_token(store, command.token), create_time_ns=moment.time_ns), None))
+    tokens.set(key, _at(moment, replace(_new_token(store, command.token), create_time_ns=date_ns), None))
 
 
 def _at(moment: Moment, record: R, old: R | None) -> R:

@@ -226,11 +226,13 @@ class ExpireTokens(Struct, frozen=True):
 
 class AdmitNode(Struct, frozen=True):
     """Stores the token of a node, and counts a use of the invitation; a server needs none for its own token. ``replaced_index`` is the
-    modify index of the token that the node's name has now, or 0."""
+    modify index of the token that the node's name has now, or 0. ``date_ns`` takes the place of the entry's time; it is set only if that
+    is ahead."""
 
     token: Token
     invitation_id: str = ""
     replaced_index: int = 0
+    date_ns: int = 0
 
 
 AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode

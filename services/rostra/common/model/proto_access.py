@@ -280,11 +280,13 @@ def expire_tokens_from_proto(message: command_pb2.ExpireTokens) -> ExpireTokens:
 
 def admit_node_to_proto(command: AdmitNode) -> command_pb2.AdmitNode:
     token = token_to_proto(command.token)
-    return command_pb2.AdmitNode(token=token, invitation_id=command.invitation_id, replaced_index=command.replaced_index)
+    return command_pb2.AdmitNode(
+        token=token, invitation_id=command.invitation_id, replaced_index=command.replaced_index, date_ns=command.date_ns
+    )
 
 
 def admit_node_from_proto(message: command_pb2.AdmitNode) -> AdmitNode:
-    return AdmitNode(token_from_proto(message.token), message.invitation_id, message.replaced_index)
+    return AdmitNode(token_from_proto(message.token), message.invitation_id, message.replaced_index, message.date_ns)
 
 
 def _links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:

@@ -124,7 +124,9 @@ def outlive_token(cluster: Cluster) -> Caller:
                 eventually(lambda node=node, caller=caller: status(node, caller.secret, "/v1/agent/self") == REFUSED, 60, "it expires")
             were_open = all(reader.was_open for reader in readers)
             _write_later(cluster, is_last=were_open)
-        eventually(lambda index=index: "expire_tokens { }" in cluster.entries_after(index), SOON_S, "the leader removes it")
+        eventually(
+            lambda index=index: any("remove_access" in each for each in cluster.entries_after(index)), SOON_S, "the leader removes it"
+        )
         if were_open:
             return caller
     raise AssertionError(f"never open: {[str(reader) for reader in readers if not reader.was_open]}")
