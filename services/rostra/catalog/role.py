@@ -32,6 +32,7 @@ from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.duplicate_ids import refuse_duplicate_id
 from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.catalog.driver.log_time import LogTimeKeeper
 from rostra.catalog.driver.read_rounds import ReadRounds
 from rostra.catalog.kv.servicer import KeyValueServicer
 from rostra.catalog.kv.shared_reads import SharedReads
@@ -294,6 +295,7 @@ class CatalogRole:
                 tasks.create_task(self._authors.run(), name="catalog: authors")
                 tasks.create_task(self.reads.run(), name="catalog: reads")
                 tasks.create_task(self._tick(), name="catalog: clock")
+                tasks.create_task(self._keep_time(), name="catalog: time of the log")
                 tasks.create_task(self._say_alive(), name="catalog: still here")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
                 if self._audit_file is not None:
@@ -375,6 +377,12 @@ class CatalogRole:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
             await announce(node, self.members, self._gossip, lambda: schedule.report)
+
+    async def _keep_time(self) -> None:
+        def judge_tokens() -> None:
+            self._access_changed(self.driver.state.topics.of(ACCESS_TOPIC), None)
+
+        await LogTimeKeeper(self.driver, self.leadership, None if self._settings.observer else self.writes, judge_tokens).run()
 
     async def _say_alive(self) -> None:
         while True:

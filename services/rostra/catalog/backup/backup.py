@@ -50,9 +50,9 @@ class Backup:
         self, state: CatalogState, cluster_id: str, datacenter: str, *, in_consuls_format: bool = False, heritage: Heritage | None = None
     ) -> None:
         self.index = state.applied_index
-        moment = datetime.fromtimestamp(state.time_ns / 1e9, UTC)
+        moment = datetime.fromtimestamp(state.date_ns / 1e9, UTC)
         self._meta = Meta(
-            id=f"{state.applied_term}-{state.applied_index}-{state.time_ns // 10**6}",
+            id=f"{state.applied_term}-{state.applied_index}-{state.date_ns // 10**6}",
             cluster=cluster_id,
             datacenter=datacenter,
             index=state.applied_index,

@@ -139,7 +139,7 @@ def register_check(store: Store, moment: Moment, node: str, name: str, check: Ch
 
 def status_since(old: Check | None, new: Check, moment: Moment) -> int:
     """Since when the check has been in its state, if ``new`` replaces ``old`` at ``moment``."""
-    return old.status_since_ns if old is not None and old.status is new.status else moment.time_ns
+    return old.status_since_ns if old is not None and old.status is new.status else moment.date_ns
 
 
 def deregister(store: Store, removal: Deregistration) -> None:

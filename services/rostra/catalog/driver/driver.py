@@ -210,6 +210,8 @@ class CatalogDriver:
     def _apply_read(self, entry: CommittedEntry, read: ReadCommand | None) -> None:
         if read is None:
             self.state.skip(entry.index, entry.term, entry.time_ns)
+            if entry.date_ns is not None:
+                self.state.set_date(entry.date_ns)
         else:
             self._apply_command(entry, *read)
 

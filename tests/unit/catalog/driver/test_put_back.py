@@ -43,15 +43,18 @@ async def lose_consensus(world: World) -> None:
 
 
 @pytest.mark.parametrize("grown", [0, 1, 2, 5], ids=["shorter", "shorter by one", "as long", "longer"])
+@pytest.mark.parametrize(
+    "later_ns", [LATER_NS, -1], ids=["later", "earlier"]
+)  # the time of a log leaves out how long the servers were down
 async def test_after_the_log_was_put_back_the_first_read_is_of_the_new_one_even_in_the_same_term(
-    near: World, hub: Hub, grown: int, caplog: pytest.LogCaptureFixture
+    near: World, hub: Hub, grown: int, later_ns: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     await lose_consensus(near)
     del near.consensus.log[1:]
     new = [f"new-{number}" for number in range(grown)]
     for name in new:
         near.consensus.do(registration(name))
-        near.consensus.log[-1].time_ns += LATER_NS
+        near.consensus.log[-1].time_ns += later_ns
     near.consensus.down = False
     assert await names(hub) == ["kept", *new]
     assert not hub.shows(near.consensus.last_index + 1), "a write must wait for the views again"

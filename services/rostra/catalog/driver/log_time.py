@@ -1,0 +1,73 @@
+"""Looks after the time and the date of the log while nothing is written (docs/design/consensus.md#time)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Callable
+from typing import Final
+
+from rostra.catalog.driver.command_writer import CommandWriter
+from rostra.catalog.driver.driver import CatalogDriver
+from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.common.durations import format_duration
+from rostra.common.model.changes import CommandGroup
+from rostra.common.telemetry import troubles
+from rostra.common.telemetry.clock_check import BOUND_S
+from rostra.errors import RostraError
+
+LOOK_S: Final = 1.0
+STEP_S: Final = 1.0
+LOOKS_AHEAD: Final = 5
+"""``log_ahead`` begins after this many looks in a row. A leader corrects the date in less."""
+
+
+class LogTimeKeeper:
+    """Reports ``log_ahead``. On the leader, writes an empty command in two cases. If the log is dated ahead, consensus then reads the wall
+    clock. If a lock delay is over, the log then shows that; otherwise the delay would begin again after a restart.
+
+    ``on_step`` is called after the wall clock was set, since timers for dates are wrong then. An observer has no ``writes``."""
+
+    def __init__(
+        self, driver: CatalogDriver, leadership: LeadershipWatch, writes: CommandWriter | None, on_step: Callable[[], None]
+    ) -> None:
+        self._driver = driver
+        self._leadership = leadership
+        self._writes = writes
+        self._on_step = on_step
+        self._wall_lead_s = time.time() - time.monotonic()
+        self._looks_ahead = 0
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        clock = asyncio.get_running_loop().time
+        seen_index, seen_at = 0, clock()
+        try:
+            while True:
+                await asyncio.sleep(LOOK_S)
+                state, current = self._driver.state, self._leadership.current
+                if state.applied_index != seen_index:
+                    seen_index, seen_at = state.applied_index, clock()
+                self._look_for_step()
+                self._compare_date()
+                is_over = 0 < state.store.keys.locks.next_end_ns <= state.time_ns + (clock() - seen_at) * 1e9
+                if self._writes is not None and current.is_leader and (is_over or self._looks_ahead):
+                    with contextlib.suppress(RostraError):  # the next look tries again
+                        await self._writes.write(CommandGroup(()), only_in_term=current.term)
+        finally:
+            troubles.clear("log_ahead", source=self)
+
+    def _look_for_step(self) -> None:
+        lead_s = time.time() - time.monotonic()
+        if abs(lead_s - self._wall_lead_s) > STEP_S:
+            self._wall_lead_s = lead_s
+            self._on_step()
+
+    def _compare_date(self) -> None:
+        ahead_s = (self._driver.state.date_ns - time.time_ns()) / 1e9
+        self._looks_ahead = self._looks_ahead + 1 if self._driver.caught_up and ahead_s > BOUND_S else 0
+        if self._looks_ahead >= LOOKS_AHEAD:
+            troubles.report("log_ahead", f"It is {format_duration(round(ahead_s))} ahead of this server's clock.", source=self)
+        else:
+            troubles.clear("log_ahead", source=self)
