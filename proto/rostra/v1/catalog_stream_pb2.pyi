@@ -1263,6 +1263,7 @@ class Contact(_message.Message):
     CAUGHT_UP_FIELD_NUMBER: _builtins.int
     HINDRANCE_FIELD_NUMBER: _builtins.int
     NEXT_WITHIN_MS_FIELD_NUMBER: _builtins.int
+    CLOCK_MS_FIELD_NUMBER: _builtins.int
     known_leader: _builtins.bool
     """Whether it knows a leader."""
     last_contact_ms: _builtins.int
@@ -1279,6 +1280,8 @@ class Contact(_message.Message):
     """Why it cannot reach barriers now, as a text for a person, such as a full disk. Empty: there is no reason, or only that it has no leader."""
     next_within_ms: _builtins.int
     """Milliseconds within which the next Contact comes; 0: a second. Never more than the client's Pace."""
+    clock_ms: _builtins.int
+    """Its wall clock, in Unix milliseconds; 0: not told."""
     def __init__(
         self,
         *,
@@ -1290,10 +1293,11 @@ class Contact(_message.Message):
         caught_up: _builtins.bool = ...,
         hindrance: _builtins.str = ...,
         next_within_ms: _builtins.int = ...,
+        clock_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "clock_ms", b"clock_ms", "hindrance", b"hindrance", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms", "leader", b"leader", "leader_address", b"leader_address", "next_within_ms", b"next_within_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

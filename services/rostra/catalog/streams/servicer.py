@@ -47,6 +47,7 @@ from rostra.common.rpc.request_lists import count_lists, is_long_write
 from rostra.common.rpc.status import detail_from_error
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.common.telemetry.clock_check import clock_for_clients_ms
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
 from rostra.common.views.publisher import Feed
@@ -664,6 +665,7 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
             message.contact.applied_index = contact.applied_index
             message.contact.leader, message.contact.leader_address = contact.leader, contact.leader_address
             message.contact.caught_up, message.contact.next_within_ms = contact.caught_up, contact.next_within_ms
+            message.contact.clock_ms = clock_for_clients_ms()
     return message
 
 

@@ -23,7 +23,7 @@ class Consistency(enum.Enum):
 class Contact(Struct, frozen=True):
     """How fresh a server is. ``last_contact_ms`` is 0 on the leader itself. ``leader`` is a node name or empty. ``caught_up``: the server
     has been as fresh as the leader at least once since it started. Before that, things may exist that it does not show.
-    ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second."""
+    ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second. ``clock_ms``: its wall clock; 0: not told."""
 
     known_leader: bool = False
     last_contact_ms: int = 0
@@ -32,3 +32,4 @@ class Contact(Struct, frozen=True):
     leader_address: str = ""
     caught_up: bool = False
     next_within_ms: int = 0
+    clock_ms: int = 0

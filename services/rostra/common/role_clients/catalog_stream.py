@@ -321,4 +321,5 @@ def _contact(message: catalog_stream_pb2.Contact) -> Contact:
         leader_address=message.leader_address,
         caught_up=message.caught_up,
         next_within_ms=message.next_within_ms,
+        clock_ms=message.clock_ms,
     )

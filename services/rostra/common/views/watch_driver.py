@@ -10,6 +10,7 @@ import asyncio
 import itertools
 import logging
 import random
+import time
 from collections.abc import Callable
 from typing import Final
 
@@ -24,6 +25,7 @@ from rostra.common.role_clients.streams import GROUP_MESSAGES
 from rostra.common.role_clients.token_messages import TokenStates
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.telemetry.clock_check import CLIENT_PATIENCE_S, ClockCheck
 from rostra.common.views import metrics
 from rostra.common.views.applied_index import AppliedIndex
 from rostra.common.views.attention import Attention
@@ -111,6 +113,7 @@ class WatchDriver:
         self._loading: Topic | None = None
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
+        self._clock_check = ClockCheck(CLIENT_PATIENCE_S)
         self._silence: Silence | None = None
         self._leniency = Leniency()
         self._opened_at = 0.0
@@ -253,6 +256,7 @@ class WatchDriver:
                 if not self._move_to:
                     await self._pause()
         finally:
+            self._clock_check.end()
             self._stop()
 
     async def _pause(self) -> None:
@@ -390,6 +394,7 @@ class WatchDriver:
 
     def _reported(self, contact: Contact) -> None:
         self._reported_at = self._loop.time()
+        self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
         if self._silence is not None and self.attention.is_resting:
             self._silence.excuse(self._reported_at + min(contact.next_within_ms / 1000, self._limits.resting_report_s))
 
