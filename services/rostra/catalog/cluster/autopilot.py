@@ -253,7 +253,9 @@ class Autopilot:
 
     def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:
         known, leadership = servers if self._members.is_current else None, self._leadership.current
-        seen = Observation(configuration, known, leadership.term, leadership.commit_index, self._heartbeat_s, time.time_ns())
+        seen = Observation(
+            configuration, known, leadership.term, leadership.commit_index, self._heartbeat_s, time.time_ns(), time.monotonic()
+        )
         return self._health.report(seen, self._settings())
 
     def _overdue(self, configuration: Configuration, listed: Collection[Member], now: float) -> Collection[str]:

@@ -31,7 +31,7 @@ _IN_GOSSIP: Final = {
 
 class Observation(Struct, frozen=True):
     """The facts for one report. ``servers`` are the servers in gossip, by node ID; None: gossip does not answer. A healthy server may be
-    silent for ``heartbeat_s``."""
+    silent for ``heartbeat_s``. ``now_ns`` is the wall clock, and ``now`` a monotonic one."""
 
     configuration: Configuration
     servers: Mapping[str, Member] | None
@@ -39,15 +39,16 @@ class Observation(Struct, frozen=True):
     last_index: int
     heartbeat_s: float
     now_ns: int
+    now: float
 
 
 class _Past(Struct):
-    """One server at the last report. ``behind_since_ns``: since when it has lacked committed entries without storing one."""
+    """One server at the last report. ``behind_since``: since when it has lacked committed entries without storing one."""
 
     healthy: bool | None = None
     since_ns: int = 0
     last_index: int = 0
-    behind_since_ns: int | None = None
+    behind_since: float | None = None
 
 
 class ServerHealth:
@@ -78,9 +79,9 @@ class ServerHealth:
         contact_ms = 0 if leads else member.last_contact_ms if last_index else None
         past = self._past.setdefault((member.node_id, member.store_id), _Past())
         if last_index != past.last_index or last_index >= seen.last_index:
-            past.last_index, past.behind_since_ns = last_index, None
-        if last_index < seen.last_index and past.behind_since_ns is None:
-            past.behind_since_ns = seen.now_ns
+            past.last_index, past.behind_since = last_index, None
+        if last_index < seen.last_index and past.behind_since is None:
+            past.behind_since = seen.now
         reason = _against_gossip(gossip, seen) or _against_raft(member, contact_ms, past, seen, settings)
         if past.healthy is not (not reason):
             past.healthy, past.since_ns = not reason, seen.now_ns
@@ -121,6 +122,6 @@ def _against_raft(member: RaftMember, contact_ms: int | None, past: _Past, seen:
         return f"no answer to the leader for {format_duration(round(contact_ms / 1000, 1))}"
     if behind > settings.max_trailing_logs:
         return f"{behind:,} entries behind (limit {settings.max_trailing_logs:,})"
-    if past.behind_since_ns is not None and seen.now_ns - past.behind_since_ns > STALLED_S * 10**9:
+    if past.behind_since is not None and seen.now - past.behind_since > STALLED_S:
         return "it answers, but stores no new entries"
     return ""

@@ -16,7 +16,7 @@ from .test_autopilot import ALL, SETTINGS, THREE, raft, server
 
 def report(members=THREE, servers=ALL, *, health: ServerHealth | None = None, at_s: int = 0, last_index: int = 100) -> AutopilotState:
     by_id = None if servers is None else {each.tags["id"]: each for each in servers}
-    seen = Observation(Configuration(7, "cluster", members, leader_id="1"), by_id, 5, last_index, 0.1, at_s * 10**9)
+    seen = Observation(Configuration(7, "cluster", members, leader_id="1"), by_id, 5, last_index, 0.1, at_s * 10**9, at_s)
     return (health or ServerHealth()).report(seen, SETTINGS)
 
 
