@@ -42,9 +42,11 @@ class KeyPair(Struct, frozen=True):
     key: bytes
 
 
-def make_authority(now: datetime, days: int, allowed_names: Sequence[str] = (), *, common_name: str = "", uri: str = "") -> KeyPair:
+def make_authority(
+    now: datetime, days: int, allowed_names: Sequence[str] = (), *, common_name: str = "", uri: str = "", since: datetime | None = None
+) -> KeyPair:
     """Creates a root authority. With ``allowed_names``, its certificates are valid only for names in these domains. ``uri`` is its
-    alternative name. Raises ``BadRequest``."""
+    alternative name. ``since`` is when it begins, if not now. Raises ``BadRequest``."""
     key = ec.generate_private_key(ec.SECP256R1())
     serial = x509.random_serial_number()
     try:
@@ -53,7 +55,7 @@ def make_authority(now: datetime, days: int, allowed_names: Sequence[str] = (), 
     except ValueError as error:
         raise BadRequest(f"{error} (-common-name, -cluster-id, -domain)") from None
     name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "rostra"), own_name])
-    builder = _builder(now, _days(days), name, name, key.public_key(), serial, is_authority=True)
+    builder = _builder(since or now - BACKDATED, now + _days(days), name, name, key.public_key(), serial, is_authority=True)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
     if alternatives:
         builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
@@ -123,7 +125,7 @@ def certify(
         alternatives = [*(x509.DNSName(each) for each in names), *(x509.IPAddress(ipaddress.ip_address(each)) for each in addresses)]
     except ValueError as error:
         raise BadRequest(f"{error} (-additional-dnsname, -additional-ipaddress, -dc, -domain)") from None
-    builder = _builder(now, lifetime, subject, issuer.subject, key, x509.random_serial_number(), is_authority=False)
+    builder = _builder(now - BACKDATED, now + lifetime, subject, issuer.subject, key, x509.random_serial_number(), is_authority=False)
     builder = builder.add_extension(_key_identifier(issuer, issuer_key), critical=False)
     builder = builder.add_extension(x509.ExtendedKeyUsage(USES[kind]), critical=False)
     builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
@@ -137,8 +139,8 @@ def _days(days: int) -> timedelta:
 
 
 def _builder(
-    now: datetime,
-    lifetime: timedelta,
+    begins: datetime,
+    ends: datetime,
     subject: x509.Name,
     issuer: x509.Name,
     key: ec.EllipticCurvePublicKey,
@@ -158,7 +160,7 @@ def _builder(
         decipher_only=False,
     )
     return (
-        x509.CertificateBuilder(issuer, subject, key, serial, now - BACKDATED, now + lifetime)
+        x509.CertificateBuilder(issuer, subject, key, serial, begins, ends)
         .add_extension(usage, critical=True)
         .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
