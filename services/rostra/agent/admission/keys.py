@@ -4,7 +4,7 @@ fit together at every moment."""
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from rostra.common.admission.folder import AdmissionFolder
@@ -18,10 +18,12 @@ from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
+AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
+"""The authority is never renewed, so it must also be valid if the clock was ahead when it was made."""
 
 
 def new_authority() -> KeyPair:
-    return make_authority(utc_now(), AUTHORITY_DAYS)
+    return make_authority(utc_now(), AUTHORITY_DAYS, since=AUTHORITY_BEGINS)
 
 
 class NodeKeys:
