@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Sequence
 from random import Random
 from typing import Any
 
-from rostra.consensus.core.model import PeerId
+from rostra.consensus.core.model import EntryKind, PeerId
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.keys import Keys, Server, decode_batch
 from rostra.consensus.etcd.state import State
@@ -57,7 +57,7 @@ class Machine:
                         for entry in delivery.entries:
                             assert entry.index == self.index + 1
                             self.index, self.term = entry.index, entry.term
-                            if entry.data:
+                            if entry.kind == EntryKind.COMMAND:
                                 self.applied.append((entry.index, entry.data.decode()))
                         attachment.applied(self.index)
                     case Restore(meta=meta):

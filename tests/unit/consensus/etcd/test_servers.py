@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rostra.common.model.consensus import Committed
-from rostra.consensus.core.model import ReadMode
+from rostra.consensus.core.model import EntryKind, ReadMode
 from rostra.consensus.etcd import snapshots
 from rostra.consensus.etcd.failures import Refused
 from rostra.consensus.etcd.membership import EtcdMembership
@@ -29,7 +29,7 @@ async def propose(server: OneServer, *commands: str, **options: Any) -> list[Any
 
 
 def commands_in(cluster: Cluster) -> list[str]:
-    return [command.decode() for batch in cluster.batches().values() for command in batch.commands if command]
+    return [command.decode() for batch in cluster.batches().values() if batch.kind == EntryKind.COMMAND for command in batch.commands]
 
 
 # -- writes ----------------------------------------------------------------------------------------------------------
