@@ -79,7 +79,7 @@ def assert_delays_pass(api: Api, key: str) -> None:
 
 
 def lead_of_newest_change_s(api: Api) -> float:
-    assert api.put("/v1/kv/dated", time.time_ns()).is_success
+    assert api.put("/v1/kv/dated").is_success
     return float(api.get("/v1/console/changes?kind=key").json()["rows"][0]["time_ms"]) / 1000 - time.time()
 
 
