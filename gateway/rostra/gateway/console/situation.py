@@ -11,7 +11,7 @@ from typing import Final
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.autopilot import AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import is_server
+from rostra.common.model.servers import CLUSTER_TAG, is_server, may_belong_to
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.errors import NoPath, RostraError
 from rostra.gateway.api.base.remote_datacenters import no_path
@@ -98,7 +98,8 @@ class Situation(Subject):
 
     def _here(self, request: Request, members: Sequence[Member]) -> tuple[Fields, Sequence[Member], bool]:
         """Counts of the members that the token may see, the servers, and whether one of them leads."""
-        servers = [member for member in members if is_server(member.tags, self._settings.datacenter)]
+        own = next((member.tags.get(CLUSTER_TAG, "") for member in members if member.name == self._settings.node_name), "")
+        servers = [member for member in members if is_server(member.tags, self._settings.datacenter) and may_belong_to(member.tags, own)]
         return member_counts(visible(members, request)), servers, self._backends.reader.contact.known_leader
 
     async def _elsewhere(self, request: Request, datacenter: str) -> tuple[Fields, Sequence[Member], bool]:

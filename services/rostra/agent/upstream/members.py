@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, server_address
+from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, may_belong_to, server_address
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
@@ -66,7 +66,7 @@ class ServersByGossip:
 
     def known(self) -> Sequence[str]:
         """Returns the servers that have not left, in order of address."""
-        return sorted(server_address(server) for server in self._servers.values() if self._may_be_own(server))
+        return sorted(server_address(server) for server in self._servers.values() if may_belong_to(server.tags, self._cluster))
 
     def population(self) -> int:
         """Returns the number of live agents in the datacenter, including this one."""
@@ -106,11 +106,8 @@ class ServersByGossip:
         self._upstreams = {
             address: known.get(address) or Upstream(address, connect(address), partial(self._check_cluster, address))
             for address, server in alive.items()
-            if self._may_be_own(server)
+            if may_belong_to(server.tags, self._cluster)
         }
-
-    def _may_be_own(self, server: Member) -> bool:
-        return not self._cluster or server.tags.get(CLUSTER_TAG, "") in ("", self._cluster)
 
     def _check_cluster(self, address: str, cluster_id: str) -> None:
         """Tags can lag, and older servers have none; the Hello decides. Gossip cannot choose a cluster of older servers, so this process

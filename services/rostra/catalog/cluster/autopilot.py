@@ -28,7 +28,7 @@ from rostra.catalog.cluster.server_health import Observation, ServerHealth
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import CLUSTER_TAG, choose_server, cluster_tag, is_server, server_address
+from rostra.common.model.servers import choose_server, cluster_tag, is_server, may_belong_to, server_address
 from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.errors import NotLeader, RostraError
 
@@ -96,7 +96,7 @@ def servers_by_id(servers: Collection[Member], configuration: Configuration) -> 
     address, the ID is left out. So are servers of another cluster: the attempt to add one would block every other change."""
     claims: dict[str, list[Member]] = {}
     for server in servers:
-        if (node_id := server.tags.get("id")) and server.tags.get(CLUSTER_TAG, "") in ("", cluster_tag(configuration.cluster_id)):
+        if (node_id := server.tags.get("id")) and may_belong_to(server.tags, cluster_tag(configuration.cluster_id)):
             claims.setdefault(node_id, []).append(server)
     known = {member.node_id: member.address for member in configuration.members}
     chosen = {node_id: choose_server(found, known.get(node_id, "")) for node_id, found in claims.items()}

@@ -33,6 +33,11 @@ def cluster_tag(cluster_id: str) -> str:
     return cluster_id[:8]
 
 
+def may_belong_to(tags: Mapping[str, str], cluster: str) -> bool:
+    """Whether a member with these tags can be of the cluster with this tag. An empty ``cluster`` is not known."""
+    return not cluster or tags.get(CLUSTER_TAG, "") in ("", cluster)
+
+
 def server_address(member: Member) -> str:
     """HOST:PORT of the server's gRPC port, 8300 by default."""
     return host_port(member.address, member.tags["port"])
