@@ -10,6 +10,8 @@ from ..harness.http import Json
 
 SERVICE: Final = "web"
 """What every client offers."""
+PROGRAMS: Final = "programs"
+"""A node without an agent, for sessions."""
 LOAD_RULES: Final = " ".join(f'{kind}_prefix "" {{ policy = "write" }}' for kind in ("node", "service", "key", "session"))
 
 
@@ -24,6 +26,11 @@ def accessor_of(name: str) -> str:
 def acting_as(name: str) -> dict[str, str]:
     """Headers of a request with the token of this name; without a name, with none."""
     return {"X-Consul-Token": secret_of(name)} if name else {}
+
+
+def other_name(node: str) -> str:
+    """The name that a node gets if it is renamed. The next time, it gets the first one again."""
+    return node[:-1] if node.lower().endswith("x") else node + ("X" if node.isupper() else "x")
 
 
 def settings_of(node: str) -> str:
@@ -43,5 +50,8 @@ def first_requests(nodes: Iterable[str]) -> Iterator[tuple[str, Json]]:
     yield "/v1/acl/token", token("load")
     yield "/v1/acl/token", token("dns", TemplatedPolicies=[{"TemplateName": "builtin/dns"}])
     yield "/v1/acl/token", token(SERVICE, ServiceIdentities=[{"ServiceName": SERVICE}])
+    yield "/v1/catalog/register", {"Node": PROGRAMS, "Address": "192.0.2.3"}
     for node in nodes:
-        yield "/v1/acl/token", token(node, NodeIdentities=[{"NodeName": node, "Datacenter": "dc1"}])
+        names = (node.upper(), other_name(node), other_name(node).upper())
+        yield "/v1/acl/policy", {"Name": node, "Rules": " ".join(f'node "{name}" {{ policy = "write" }}' for name in names)}
+        yield "/v1/acl/token", token(node, NodeIdentities=[{"NodeName": node, "Datacenter": "dc1"}], Policies=[{"Name": node}])

@@ -17,13 +17,16 @@ import dns.asyncquery
 import dns.exception
 import dns.message
 import dns.rcode
+import dns.rdatatype
 
 from rostra.client.connection import Connection
 
 from ..harness.http import Json
 from .access import SERVICE, acting_as
+from .checks import VALID
 from .fleet import HTTP_PORT, Agent
 from .history import Call, History, Kind
+from .truth import instance_at, verdicts_in
 from .values import label_of
 
 LIMIT_S: Final = 12.0
@@ -107,15 +110,34 @@ class Calls:
         problem = "" if is_key and answer.status == 404 else answer.problem
         return self.note(kind, agent, register, began, value, position, problem), answer.index
 
+    async def use(self, agent: Agent, token: str, path: str, **more: Any) -> None:
+        """Records whether the token is accepted."""
+        began = self._history.now_s()
+        answer = await self.ask(agent, "GET", path, token, **more)
+        is_refused = answer.status == 403 and "no server answers" not in answer.problem
+        self.note(Kind.USE, agent, token, began, "" if answer.problem else VALID, problem="" if is_refused else answer.problem)
+
+    async def status(self, agent: Agent) -> str:
+        """What ``rostra status`` says: ``WELL``, or what is not well, or why there is no answer."""
+        began = self._history.now_s()
+        answer = await self.ask(agent, "GET", "/v1/console/status", "operator")
+        said = "" if answer.problem else verdicts_in(answer.body)
+        self.note(Kind.STATUS, agent, agent.node, began, said, problem=answer.problem)
+        return said or answer.problem
+
     async def look_up(self, agent: Agent, qtype: str) -> tuple[str, str]:
-        """The service in DNS, sorted: addresses for A, ``NODE:PORT`` for SRV. Returns them and the problem."""
+        """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""
         question = dns.message.make_query(f"{SERVICE}.service.consul.", qtype, flags=0, use_edns=0)
         try:
             answer = await dns.asyncquery.udp(question, agent.host.client_address, port=8600, timeout=DNS_LIMIT_S)
         except (dns.exception.DNSException, OSError) as error:
             return "", type(error).__name__
         records = [record for rrset in answer.answer for record in rrset]
-        found = [f"{record.target[0].decode()}:{record.port}" if qtype == "SRV" else record.to_text() for record in records]
+        hosts = {rrset.name: rrset[0].to_text() for rrset in answer.additional if rrset.rdtype == dns.rdatatype.A}
+        found = [
+            instance_at(record.target[0].decode(), record.port, hosts.get(record.target, "")) if qtype == "SRV" else record.to_text()
+            for record in records
+        ]
         return " ".join(sorted(found)), "" if answer.rcode() == dns.rcode.NOERROR else answer.rcode().name
 
     def note(self, kind: Kind, agent: Agent, subject: str, began_s: float, value: str, position: int = 0, problem: str = "") -> Call:

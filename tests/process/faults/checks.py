@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import math
 import re
 from bisect import bisect_left
@@ -9,8 +10,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
-from .history import Call, Fault, History, Kind
-from .schedule import DISKS, FILL_ETCD, NETWORK, PUT_BACK
+from .history import Call, Fault, History, Kind, Term
+from .schedule import CLOCKS, DISKS, FILL_ETCD, INTRUDERS, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS
+from .truth import WELL
 
 CLEAR: Final = re.compile(r"(5\d\d|429) \S|403 .*no server answers")
 NO_ROOM: Final = re.compile(r"429 .*(disk|space)|.*database space exceeded", re.IGNORECASE)
@@ -18,6 +20,17 @@ SESSION_LIVES: Final = "its session lives"
 """The problem of a lost lock whose session has not ended."""
 WAKE_LIMIT_S: Final = 5.0
 """From an acknowledged change until a watch of it has returned, where nothing is wrong. Longer on an overrun machine."""
+VALID: Final = "valid"
+ENDED: Final = "has ended"
+LOCK_DELAY_S: Final = 2
+SESSION_TTL_S: Final = 10
+HAND_OVER_S: Final = 10.0
+"""For how long a leader may stay that makes no progress. Half of it is work, which takes longer on an overrun machine."""
+WRONG_S: Final = 60.0
+"""After answers have been wrong for this time, the status must show it."""
+CLOCKS_AGREE_S: Final = 0.1
+HARMLESS: Final = (*CLOCKS, *INTRUDERS, TOKENS)
+"""Faults that keep no process from its work."""
 
 
 def reads_are_linearizable(history: History) -> list[str]:
@@ -119,13 +132,13 @@ def watches_wake_in_time(history: History) -> list[str]:
     return problems
 
 
-def dns_forgets_the_dead(history: History, addresses: Mapping[str, str]) -> list[str]:
-    """``addresses``: those of the agents, by name. A node that every agent has shown as dead is in no answer until it starts again."""
+def dns_forgets_the_dead(history: History) -> list[str]:
+    """A node that every agent has shown as dead is in no answer until it starts again. An intruder is in none at all."""
     return [
-        f"{call} names {absence.agent}, which all knew to be dead since {absence.known_s:.2f}"
+        f"{call} names {absence.agent}, which must be absent since {absence.known_s:.2f}"
         for absence in history.absences
         for call in history.of(Kind.DNS)
-        if absence.known_s < call.began_s and call.ended_s < absence.until_s and addresses[absence.agent] in call.value.split()
+        if absence.known_s < call.began_s and call.ended_s < absence.until_s and absence.address in call.value.split()
     ]
 
 
@@ -187,7 +200,11 @@ def living_holders_keep_locks(history: History) -> list[str]:
     """A holder may lose its lock only if a fault hit its own agent or the network, so that gossip could take the node for dead."""
     problems = []
     for loss, held in _losses(history):
-        reasons = [fault for fault in history.faults if fault.name in NETWORK or (loss.agent in fault.agents and fault.name not in DISKS)]
+        reasons = [
+            fault
+            for fault in history.faults
+            if fault.name in NETWORK or (loss.agent in fault.agents and fault.name not in (*DISKS, *HARMLESS))
+        ]
         if not _is_troubled(reasons, held.began_s, loss.ended_s):
             problems.append(f"{loss}, although no fault hit {loss.agent} or the network since {held.began_s:.2f}")
     return problems
@@ -200,6 +217,73 @@ def _losses(history: History) -> Iterator[tuple[Call, Call]]:
         own = [call for call in holds if call.value == loss.value]
         if not any(each.copied_s < own[0].ended_s and own[0].began_s < each.put_back_s < loss.ended_s for each in history.rollbacks):
             yield loss, own[-1]
+
+
+def lock_delays_last(history: History) -> list[str]:
+    """No fault shortens a lock delay. That it does end is part of the comparison after each round."""
+    early = [call for call in history.of(Kind.DELAY) if call.ended_s - call.began_s < LOCK_DELAY_S - CLOCKS_AGREE_S]
+    return [f"{call} is shorter than the lock delay of {LOCK_DELAY_S} s" for call in early]
+
+
+def renewed_sessions_live(history: History) -> list[str]:
+    """A session does not end while its program keeps asking for renewals, also if they are refused. Only a rollback may take it."""
+    problems = []
+    for calls in _by_subject(history.of(Kind.RENEWAL)).values():
+        first, last = calls[0], calls[-1]
+        if last.value != ENDED or any(each.copied_s < first.ended_s and first.began_s < each.put_back_s for each in history.rollbacks):
+            continue
+        renewed = max(place for place, call in enumerate(calls[:-1]) if call.is_certain)
+        if all(after.began_s - before.began_s < SESSION_TTL_S for before, after in itertools.pairwise(calls[renewed:])):
+            problems.append(f"{last}, although it was renewed at {calls[renewed].ended_s:.2f}, and asked for ever since")
+    return problems
+
+
+def tokens_end_at_their_date(history: History) -> list[str]:
+    """A token is accepted until its date, and refused after it. A token without a date is always accepted. A wrong clock may end the tokens
+    that exist at that time, and keep them valid while it is wrong."""
+    clocks = [fault for fault in history.faults if fault.name in CLOCKS]
+    problems = []
+    for call in (call for call in history.of(Kind.USE) if call.is_certain):
+        term = history.terms.get(call.subject, Term(math.inf, math.inf))
+        if call.value == VALID:
+            if call.began_s > term.ends_s + CLOCKS_AGREE_S and not _is_troubled(clocks, call.began_s, call.ended_s):
+                problems.append(f"{call}, after its date at {term.ends_s:.2f}")
+        elif call.ended_s < term.ends_s - CLOCKS_AGREE_S and not _may_have_ended(history, clocks, term, call):
+            problems.append(f"{call} is a refusal of a valid token")
+    return problems
+
+
+def _may_have_ended(history: History, clocks: Sequence[Fault], term: Term, call: Call) -> bool:
+    is_undone = any(each.copied_s - WAKE_LIMIT_S < term.began_s < each.put_back_s < call.ended_s for each in history.rollbacks)
+    return is_undone or any(fault.began_s <= call.ended_s and term.began_s <= fault.mended_s for fault in clocks)
+
+
+def stuck_leaders_are_replaced(history: History) -> list[str]:
+    """The time counts while no other fault can keep the servers from an election."""
+    problems = []
+    limit_s = HAND_OVER_S * (1 + history.pressure) / 2
+    for stall in history.stalls:
+        beside = [fault for fault in history.faults if fault.began_s < stall.ended_s and fault.whole_s > stall.began_s]
+        others = [fault for fault in beside if fault.name not in HARMLESS and fault.name != stall.fault]
+        free_s = max([stall.began_s, *(fault.whole_s if fault.name == SOME_STAY_OFF else fault.mended_s + limit_s for fault in others)])
+        leads = [
+            call for call in history.of(Kind.LEADER) if call.value == stall.agent and free_s < call.began_s < call.ended_s < stall.ended_s
+        ]
+        if leads and leads[-1].began_s - leads[0].ended_s > limit_s:
+            problems.append(f"{leads[-1]}, but it is stuck since {stall.began_s:.2f} ({stall.fault})")
+    return problems
+
+
+def status_admits_wrong_answers(history: History) -> list[str]:
+    """An agent whose answers have differed from the truth in every comparison for over a minute does not say that all is well."""
+    problems = []
+    for agent, calls in _by_subject(history.of(Kind.COMPARISON)).items():
+        claims = [call for call in history.of(Kind.STATUS) if call.agent == agent and call.value == WELL]
+        for wrong in (list(group) for is_wrong, group in itertools.groupby(calls, lambda call: bool(call.value)) if is_wrong):
+            since_s = wrong[0].ended_s
+            false = [call for call in claims if since_s + WRONG_S < call.began_s and call.ended_s < wrong[-1].began_s]
+            problems += [f"{call}, but answers are wrong since {since_s:.2f}: {wrong[-1].value}" for call in false[:1]]
+    return problems
 
 
 def the_log_leaves_room(history: History) -> list[str]:

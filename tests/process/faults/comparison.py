@@ -12,9 +12,10 @@ from ..harness.http import Json
 from . import checks, truth
 from .access import SERVICE
 from .calls import Answer, Calls
-from .fleet import Agent, Fleet
+from .checks import VALID, WRONG_S
+from .fleet import SPARE, Agent, Fleet
 from .history import History, Kind
-from .load import FLOODED, LARGE, REGISTERS, TOKEN_USES, VALID, Load
+from .load import FLOODED, LARGE, REGISTERS, STATUS_S, TOKEN_USES, Load
 from .locks import KEPT, holder_in
 
 LIMIT_S: Final = 45.0
@@ -22,6 +23,9 @@ WORK_S: Final = 15.0
 """The part of a limit that needs the processor. A missing node has the other 30 s to become critical."""
 AFTER_SPLIT_LIMIT_S: Final = 120.0
 """Members that took each other for dead try again only every 30 s, and each time one at random."""
+WELL_LIMIT_S: Final = 90.0
+"""A trouble may show for a minute after its cause is gone."""
+WATCH_ON_S: Final = 6 * STATUS_S
 PAUSE_S: Final = 1.0
 SHOWN: Final = 4
 """Differences of each agent in a message."""
@@ -39,15 +43,17 @@ class Comparison:
         self._history = history
         self._calls = calls
         self._load = load
-        self._tokens_since_s = 0.0
+        self._tokens_since_s = self._began_s = 0.0
 
     async def until_true(self, limit_s: float = LIMIT_S) -> str:
         """Returns the difference that was seen last, if any. Raises ``Untrue`` after ``limit_s``, which is longer on an overrun machine."""
         began, more_s, wanting = self._history.now_s(), 0.0, ""
+        self._began_s = began
         for part in (self._what_runs, self._what_is_stored):
             while found := await self._differences(part):
                 wanting, more_s = found[0], max(more_s, extra_s(WORK_S))
                 if (waited_s := self._history.now_s() - began) > limit_s + more_s:
+                    await self._watch_on(part)
                     found += await self._differences(self._what_is_stored) if part == self._what_runs else []
                     off = " ".join(agent.name for agent in self._fleet.all if not agent.is_on) or "none"
                     raise Untrue("\n  ".join([f"not true after {waited_s:.0f} s (limit {limit_s:.0f} s, machines off: {off})", *found]))
@@ -55,6 +61,23 @@ class Comparison:
         if len(self._fleet.living) == len(self._fleet.all):
             self._tokens_since_s = began
         return wanting
+
+    async def until_well(self) -> None:
+        """For a cluster in which nothing is wrong. A status that never says so could not be caught at a false claim. Raises ``Untrue``."""
+        began, agents = self._history.now_s(), self._fleet.all
+        while True:
+            said = await asyncio.gather(*map(self._calls.status, agents))
+            if not (found := [f"at {agent.name}: {text}" for agent, text in zip(agents, said, strict=True) if text != truth.WELL]):
+                return
+            if (waited_s := self._history.now_s() - began) > WELL_LIMIT_S + extra_s(WORK_S):
+                raise Untrue("\n  ".join([f"the status is not well after {waited_s:.0f} s, although nothing is wrong", *found]))
+            await asyncio.sleep(PAUSE_S)
+
+    async def _watch_on(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> None:
+        """The run has failed. It goes on until the status had to show that, and was asked some times more."""
+        until_s = self._history.now_s() + max(0.0, WRONG_S - LIMIT_S) + WATCH_ON_S
+        while await self._differences(part) and self._history.now_s() < until_s:  # noqa: ASYNC110 - nothing to await
+            await asyncio.sleep(PAUSE_S)
 
     async def catalogs(self) -> dict[str, set[str]]:
         """The names of all nodes, as each living agent has them."""
@@ -65,30 +88,37 @@ class Comparison:
     async def _differences(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> list[str]:
         for machine in self._fleet.machines:
             machine.supervise()
-        return [line for lines in await asyncio.gather(*map(part, self._fleet.living)) for line in lines[:SHOWN]]
+        began, agents = self._history.now_s(), self._fleet.living
+        found = await asyncio.gather(*map(part, agents))
+        for agent, lines in zip(agents, found, strict=True):
+            self._calls.note(Kind.COMPARISON, agent, agent.name, began, lines[0] if lines else "")
+        return [line for lines in found for line in lines[:SHOWN]]
 
     async def _what_runs(self, agent: Agent) -> list[str]:
         fleet, health = self._fleet, f"/v1/health/service/{SERVICE}"
         addresses = {each.name: each.host.address for each in fleet.all}
         servers, off = [each.name for each in fleet.servers], [each.name for each in fleet.all if not each.is_on]
-        expected = truth.Truth(addresses, servers, off, fleet.services.deployed, fleet.services.failing).expected()
+        names = {each.name: each.node for each in fleet.all}
+        expected = truth.Truth(addresses, servers, off, fleet.services.deployed, fleet.services.failing, names).expected()
         paths = (f"{health}?passing", f"{health}?passing&stale", health, "/v1/catalog/nodes", "/v1/health/state/any", f"/v1/kv/{KEPT}")
         passing, stale, listed, nodes, states, lock, members, raft = await asyncio.gather(
             *(self._get(agent, path) for path in paths),
             *(self._get(agent, path, "operator") for path in ("/v1/agent/members", "/v1/operator/raft/configuration")),
         )
         seen = {
-            "living members": _shown(members, truth.members_in),
+            "living members": _shown(members, lambda body: truth.members_in(body, fleet.lan.hosts[SPARE].address)),
+            "passing nodes": _shown(states, truth.passing_in),
             "instances in DNS": "".join(await self._calls.look_up(agent, "SRV")),
             "addresses in DNS": "".join(await self._calls.look_up(agent, "A")),
             "passing instances": _shown(passing, truth.instances_in),
             "passing instances, stale": _shown(stale, truth.instances_in),
-            "all instances": _shown(listed, truth.instances_in),
+            "all instances": _shown(listed, truth.names_in),
             "the holder of the lock": lock.problem or holder_in(lock)[0],
         }
-        seen |= {f"node {node}": nodes.problem or states.problem or truth.state_in(nodes.body, states.body, node) for node in addresses}
-        voters = [] if raft.problem else [server["Node"] for server in raft.body["Servers"] if server["Voter"]]
-        seen |= {f"server {node}": raft.problem or ("votes" if node in voters else "has no vote") for node in servers}
+        problem = nodes.problem or states.problem
+        seen |= {f"node {machine}": problem or truth.state_in(nodes.body, states.body, node) for machine, node in names.items()}
+        voters = [] if raft.problem else [server["Node"].lower() for server in raft.body["Servers"] if server["Voter"]]
+        seen |= {f"server {each}": raft.problem or ("votes" if names[each].lower() in voters else "has no vote") for each in servers}
         return checks.differences(agent.name, expected, seen)
 
     async def _what_is_stored(self, agent: Agent) -> list[str]:
@@ -108,8 +138,10 @@ class Comparison:
                 subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(await self._get(agent, path, token))
         seen["a key without a token"] = _validity(await self._get(agent, TOKEN_USES[-1], ""))
         seen["a write"] = (await self._calls.ask(agent, "PUT", f"/v1/kv/written-at/{agent.name}")).problem or "done"
+        seen["the lock delay"] = "goes on" if self._load.timers.delayed_since_s < self._began_s else "has ended"
         possible = checks.possible_values(self._history, asked_s)
-        expected = {"a write": {"done"}, "a key without a token": {""}} | {question: possible[name] for question, name in subjects.items()}
+        expected = {"a write": {"done"}, "a key without a token": {""}, "the lock delay": {"has ended"}}
+        expected |= {question: possible[name] for question, name in subjects.items()}
         lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
         return checks.differences(agent.name, expected, seen) + lost
 

@@ -6,7 +6,7 @@ import contextlib
 import json
 import shutil
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +14,7 @@ import httpx
 
 from tests.support.waiting import eventually
 
+from ..harness.hardware import Hardware
 from ..harness.http import PLAIN, Json
 from ..harness.lan import Host, Lan
 from ..harness.program import Program
@@ -27,36 +28,48 @@ START_LIMIT_S: Final = 60.0
 TIMING: Final = "performance { raft_multiplier = 1 }"
 HTTP_PORT: Final = 8500
 BALLAST: Final = "ballast"
+APART: Final = ("gossip,local,dns,gateway", "consensus", "catalog")
+"""The processes of a server whose roles run apart."""
+SPARE: Final = "spare"
+"""The host for a machine that does not belong to the cluster."""
+INTRUDER_PORT: Final = 99
 
 
 class Agent(Machine):
-    """One node."""
+    """One node. ``name`` is that of the machine, and stays; ``node`` is the name in the cluster. ``flags`` is called at each start.
+    ``apart`` are the roles of each process, if there are several."""
 
-    def __init__(self, host: Host, program: Program | None, folder: Path, flags: Sequence[str]) -> None:
+    def __init__(
+        self, host: Host, program: Program | None, folder: Path, flags: Callable[[], Sequence[str]], apart: Sequence[str] = ()
+    ) -> None:
         command = [
             "agent",
-            f"-node={host.name}",
             f"-data-dir={folder / 'data'}",
-            f"-bind={host.address}",
             f"-client={host.client_address}",
             "-retry-interval=1s",
             f"-hcl={TIMING}",
             "-hcl=dns_config { compat { all_critical_nxdomain = false } }",  # so that NXDOMAIN always denies the service
-            f"-hcl={access.settings_of(host.name)}",
-            *flags,
         ]
-        super().__init__(host, host.program(program), folder, command)
+        self.hardware = Hardware(folder / "hardware")
+        super().__init__(host, self.hardware.under(host.program(program)), folder, command)
+        self.node = host.name
         self.http = f"http://{host.client_address}:{HTTP_PORT}"
+        self._flags = flags
+        self._apart = apart
         self._fills = 0
+
+    def commands(self) -> Mapping[str, Sequence[str]]:
+        command = [*self._command, f"-node={self.node}", f"-bind={self.host.address}", *self._flags()]
+        return {roles: [*command, f"-roles={roles}"] for roles in self._apart} or {"": command}
 
     def supervise(self) -> None:
         """A process may refuse to start on a full disk, and is started again when there is room. It must not end for any other reason."""
-        if self._process is None or self.is_up or not self.is_on:
-            return
-        code, output = self._process.wait(), self._process.output
-        has_refused = "No space left" in output and not self._process.lines
-        assert has_refused, f"{self.name} ended by itself with {code}:\n{output[-2000:]}"
-        if not self._fills:
+        ended = self._ended()
+        for process in ended:
+            code, output = process.wait(), process.output
+            has_refused = "No space left" in output and not process.lines
+            assert has_refused, f"{self.name} ended by itself with {code}:\n{output[-2000:]}"
+        if ended and not self._fills:
             self.kill()
             self.start()
 
@@ -95,35 +108,56 @@ class Fleet:
     """All of them; ``lan`` is what lies between. ``folder`` is theirs alone. ``program`` is their rostra, if not this one.
 
     The names of the hosts say what runs there: ``s1`` is a server, ``c1`` a client, ``e1`` a member of the etcd that has the log.
+    ``SPARE`` is for intruders. With ``is_apart``, the roles of each server run in several processes.
     """
 
-    def __init__(self, lan: Lan, folder: Path, program: Program | None = None) -> None:
+    def __init__(self, lan: Lan, folder: Path, program: Program | None = None, *, is_apart: bool = False) -> None:
         self.lan = lan
+        self._program = program
         self.folder = folder
         self.services = Services(lan.own_address)
         hosts = lan.hosts.values()
-        servers = [host for host in hosts if host.name.startswith("s")]
-        join = [f"-retry-join={host.address}" for host in servers]
+        servers = [host for host in hosts if host.name.startswith("s") and host.name != SPARE]
         self.etcd = Etcd([host for host in hosts if host.name.startswith("e")], folder)
-        self.servers = []
+        self.servers: list[Agent] = []
         for number, host in enumerate(servers):
             log = self.etcd.flags_of_server(number) if self.etcd.members else [f"-bootstrap-expect={len(servers)}"]
-            self.servers.append(Agent(host, program, folder / host.name, ["-server", *log, *join]))
-        self.clients = [
-            Agent(host, program, folder / host.name, [self._first_instance(host.name), *join])
-            for host in hosts
-            if host.name.startswith("c")
-        ]
+            self.servers.append(self._agent(host, host.name, ["-server", *log], APART if is_apart else ()))
+        clients = [host for host in hosts if host.name.startswith("c")]
+        self.clients = [self._agent(host, host.name, [self._instance(host.name, FIRST_PORT)]) for host in clients]
+        self.services.deployed |= {f"{host.name}:{FIRST_PORT}" for host in clients}
+        self.intruder: Agent | None = None
+        """The last one."""
         self.all = [*self.servers, *self.clients]
         self.machines: Sequence[Machine] = [*self.all, *self.etcd.members]
         self.storage: Sequence[Machine] = [*self.servers, *self.etcd.members]
 
-    def _first_instance(self, node: str) -> str:
+    def _agent(self, host: Host, owner: str, flags: Sequence[str], apart: Sequence[str] = ()) -> Agent:
+        """It has the tokens of the machine ``owner``. Each start names the addresses that the servers have then."""
+
+        def all_flags() -> list[str]:
+            return [f"-hcl={access.settings_of(owner)}", *flags, *(f"-retry-join={server.host.address}" for server in self.servers)]
+
+        return Agent(host, self._program, self.folder / host.name, all_flags, apart)
+
+    def _instance(self, machine: str, port: int) -> str:
         """The flag that gives it to the agent."""
-        file = self.folder / f"service-of-{node}.json"
-        file.write_text(json.dumps({"service": self.services.definition(node, FIRST_PORT)}))
-        self.services.deployed.add(f"{node}:{FIRST_PORT}")
+        file = self.folder / f"service-of-{machine}.json"
+        file.write_text(json.dumps({"service": self.services.definition(machine, port)}))
         return f"-config-file={file}"
+
+    @contextlib.contextmanager
+    def intruding(self, original: Agent, node: str, *, is_clone: bool) -> Iterator[None]:
+        """A second machine runs as ``node``, with the tokens of a client and an instance of its own. Its data folder is empty, or a
+        copy."""
+        self.intruder = intruder = self._agent(self.lan.hosts[SPARE], original.name, [self._instance(SPARE, INTRUDER_PORT)])
+        intruder.node = node
+        shutil.rmtree(intruder.data, ignore_errors=True)
+        if is_clone:
+            original.clone_to(intruder)
+        intruder.start()
+        yield
+        intruder.kill()
 
     @property
     def living(self) -> list[Agent]:
@@ -135,6 +169,7 @@ class Fleet:
         with contextlib.ExitStack() as stack:
             stack.enter_context(self.services.running())
             stack.enter_context(self.etcd.running())
+            stack.callback(lambda: self.intruder and self.intruder.kill())
             for agent in self.all:
                 agent.data.mkdir(parents=True)
                 _mount(agent.data)

@@ -23,6 +23,12 @@ class Kind(enum.Enum):
     TOKEN = "change of a token"
     HOLD = "lock is held"
     LOSS = "lock is lost"
+    DELAY = "from the end of a session until another one has its lock"
+    RENEWAL = "renewal of a session"
+    USE = "use of a token"
+    LEADER = "who leads"
+    STATUS = "status"
+    COMPARISON = "difference from the truth"
 
 
 CHANGES: Final = (Kind.REGISTER, Kind.WRITE, Kind.TOKEN)
@@ -66,11 +72,30 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Absence:
-    """A time in which an agent was off, and every living agent had already shown that."""
+    """A time in which DNS must not name an address: its agent was off and every living agent had shown that, or it is an intruder's."""
 
     agent: str
+    address: str
     known_s: float
     until_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Stall:
+    """A time in which a server could not store or apply entries, and so must not lead. ``fault`` names the reason."""
+
+    fault: str
+    agent: str
+    began_s: float
+    ended_s: float
+
+
+@dataclass(frozen=True, slots=True)
+class Term:
+    """When a token was asked for, and the date at which it ends."""
+
+    began_s: float
+    ends_s: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +147,8 @@ class History:
     under_way: list[Call] = field(default_factory=list)
     absences: list[Absence] = field(default_factory=list)
     rollbacks: list[Rollback] = field(default_factory=list)
+    stalls: list[Stall] = field(default_factory=list)
+    terms: dict[str, Term] = field(default_factory=dict)
 
     def now_s(self) -> float:
         return time.monotonic() - self.began

@@ -1,5 +1,5 @@
 """A steady load on every agent: registrations, writes and reads of a few registers, large values, watches that move between agents,
-look-ups in DNS, tokens that come and go, and locks."""
+look-ups in DNS, tokens that come and go, locks, programs that depend on time, and questions for the status."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ from typing import Final
 
 from . import access
 from .calls import AFTER_FAILURE_S, KEYS, Calls
+from .checks import VALID
 from .fleet import Agent, Fleet
 from .history import History, Kind
 from .locks import HOLDS_S, Contender
+from .timers import Timers
 from .values import SIZE_MAX, value_of
 
 REGISTERS: Final = tuple(f"register-{number}" for number in range(4))
@@ -23,10 +25,10 @@ FLOODED: Final = (f"{KEYS}flooded-0", f"{KEYS}flooded-1")
 SIZES: Final = (10_000, 30_000, 100_000, 200_000, 400_000, SIZE_MAX)
 TOKENS: Final = 2
 """So many stay valid; the oldest is deleted when there are more."""
-VALID: Final = "valid"
 TOKEN_USES: Final = (f"/v1/health/service/{access.SERVICE}", "/v1/kv/none")
 """An agent answers the first from its own view, with the rights that it remembers. It asks a server for the second."""
 WATCH_S: Final = 600
+STATUS_S: Final = 4.0
 
 
 class Load:
@@ -41,6 +43,7 @@ class Load:
         self.favourites: Sequence[Agent] = ()
         self.tokens: list[str] = []
         """The names of those that were made and not deleted."""
+        self.timers = Timers(calls, history, self._choose)
         self._numbers = itertools.count(1)
         self._watched: dict[str, str] = {}
         self._news = asyncio.Event()
@@ -51,6 +54,8 @@ class Load:
         writing = [self._register(), self._register(), self._store(), self._renew_tokens(), *map(self._write, REGISTERS)]
         others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
+        others += [self.timers.pass_locks(), self.timers.renew_a_session(), self.timers.use_dated_tokens()]
+        others += map(self._ask_for_status, self._fleet.all)
         async with asyncio.TaskGroup() as self._tasks:
             self._writers = [self._tasks.create_task(each) for each in writing]
             self._watchers = [self._tasks.create_task(self._watch(name)) for name in REGISTERS]
@@ -104,6 +109,32 @@ class Load:
         if len(self.tokens) > TOKENS:
             name = self.tokens.pop(0)
             await change(Kind.TOKEN, self._choose(), name, "", f"/v1/acl/token/{access.accessor_of(name)}", "DELETE", token="operator")
+
+    async def churn_tokens(self, agent: Agent, seconds: float) -> None:
+        """Tokens with the rights of the load are used once at the agent and then deleted, while the load reads new names there."""
+        until = self._history.now_s() + seconds
+
+        async def come_and_go() -> None:
+            while self._history.now_s() < until:
+                name, server = f"brief-{next(self._numbers)}", self._rng.choice(self._fleet.servers)
+                if (await self._calls.ask(server, "PUT", "/v1/acl/token", "operator", access.token(name))).problem:
+                    await asyncio.sleep(AFTER_FAILURE_S)
+                    continue
+                await self._calls.ask(agent, "GET", TOKEN_USES[0], name)
+                await self._calls.ask(server, "DELETE", f"/v1/acl/token/{access.accessor_of(name)}", "operator")
+
+        async def read() -> None:
+            while self._history.now_s() < until:
+                await self._calls.use(agent, "load", f"/v1/health/service/new-{next(self._numbers)}")
+                await asyncio.sleep(0.01)
+
+        await asyncio.gather(come_and_go(), read(), read())
+
+    async def _ask_for_status(self, agent: Agent) -> None:
+        while True:
+            await asyncio.sleep(STATUS_S)
+            if agent.is_on:
+                await self._calls.status(agent)
 
     def _choose(self) -> Agent:
         agents = self.favourites if self.favourites and self._rng.random() < 0.5 else self._fleet.all

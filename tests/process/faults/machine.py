@@ -1,4 +1,4 @@
-"""A host with one process and its data folder, and what may be done to it.
+"""A host with its processes and their data folder, and what may be done to it.
 
 Two faults may hit the same machine. So each state is a context, and the machine stays in it until the last fault has left it.
 """
@@ -9,7 +9,8 @@ import contextlib
 import shutil
 import signal
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from ..harness.lan import Host
@@ -18,7 +19,7 @@ from ..harness.running import Running
 
 
 class Machine:
-    """Its process comes and goes; its folder and its command stay. ``log`` has the output of every process that has ended."""
+    """Its processes come and go; its folder stays. ``log`` has the output of every process that has ended."""
 
     def __init__(self, host: Host, program: Program, folder: Path, command: Sequence[str]) -> None:
         self.host = host
@@ -28,70 +29,82 @@ class Machine:
         self.log = folder / f"{host.name}.log"
         self._program = program
         self._command = command
-        self._process: Running | None = None
-        self._offs = self._pauses = 0
+        self._processes: dict[str, Running] = {}
+        self._offs = 0
+        self._pauses: Counter[str] = Counter()
 
     @property
     def is_on(self) -> bool:
         """Whether it should run."""
         return self._offs == 0
 
-    @property
-    def is_up(self) -> bool:
-        return self._process is not None and self._process.is_running
+    def commands(self) -> Mapping[str, Sequence[str]]:
+        """The processes of the next start, by their names."""
+        return {"": self._command}
 
     def supervise(self) -> None:
-        """The process must not end by itself."""
-        if self._process is not None and self.is_on:
-            assert self.is_up, f"{self.name} ended by itself:\n{self._process.output[-2000:]}"
+        """No process must end by itself."""
+        for process in self._ended():
+            raise AssertionError(f"{self.name} ended by itself:\n{process.output[-2000:]}")
+
+    def _ended(self) -> list[Running]:
+        return [process for process in self._processes.values() if self.is_on and not process.is_running]
 
     def start(self) -> None:
-        assert self._process is None
-        self._process = Running(self._program, self.folder, self._command)
+        assert not self._processes
+        self._processes = {name: Running(self._program, self.folder, command) for name, command in self.commands().items()}
 
     def kill(self) -> None:
-        if self._process is not None:
-            self._process.kill()
+        self._send(signal.SIGKILL, *self._processes)
+        while self._processes:
+            name, process = self._processes.popitem()
+            process.kill()
             with self.log.open("a") as log:
-                log.write(f"{self._process.output}\n--- the process has ended\n")
-            self._process = None
+                log.write(f"{process.output}\n--- the process {name and f'of {name} '}has ended\n")
 
     @contextlib.contextmanager
-    def off(self, *, gently: bool = False) -> Iterator[Running | None]:
-        """Ends the process with SIGKILL, and starts a new one on leaving. ``gently`` sends SIGTERM instead, at which a server stops and a
-        client leaves; the caller waits for the end of the process, which is given to it."""
+    def off(self, *, gently: bool = False) -> Iterator[Sequence[Running]]:
+        """Ends the processes with SIGKILL, and starts new ones on leaving. ``gently`` sends SIGTERM instead, at which a server stops and a
+        client leaves; the caller waits for the end of the processes, which are given to it."""
         self.supervise()
-        process = self._process
+        processes = list(self._processes.values())
         self._offs += 1
         if gently:
-            self._send(signal.SIGTERM)
+            self._send(signal.SIGTERM, *self._processes)
         else:
             self.kill()
-        yield process
+        yield processes
         self._offs -= 1
         if self.is_on:
             self.kill()
             self.start()
 
     @contextlib.contextmanager
-    def paused(self) -> Iterator[None]:
-        self._pauses += 1
-        self._send(signal.SIGSTOP)
+    def paused(self, *only: str) -> Iterator[None]:
+        """All processes, or only those with these names."""
+        names = only or tuple(self.commands())
+        self._pauses.update(names)
+        self._send(signal.SIGSTOP, *names)
         yield
-        self._pauses -= 1
-        if not self._pauses:
-            self._send(signal.SIGCONT)
+        self._pauses.subtract(names)
+        self._send(signal.SIGCONT, *(name for name in names if not self._pauses[name]))
 
-    def _send(self, number: signal.Signals) -> None:
-        if self._process is not None and self.is_up:
-            self._process.send(number)
+    def _send(self, number: signal.Signals, *names: str) -> None:
+        for name in names:
+            if name in self._processes and self._processes[name].is_running:
+                self._processes[name].send(number)
+
+    def clone_to(self, other: Machine) -> None:
+        """Gives the other machine a copy of the data folder."""
+        with self.paused():
+            _copy(self.data, other.data)
 
     def copy_data(self) -> None:
-        """The process must be paused or off."""
+        """The processes must be paused or off."""
         _copy(self.data, self.folder / "copy")
 
     def put_data_back(self) -> None:
-        """The process must be off."""
+        """The processes must be off."""
         for path in self.data.iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         _copy(self.folder / "copy", self.data)

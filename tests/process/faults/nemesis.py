@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 import math
 import random
 import signal
@@ -17,17 +18,18 @@ from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from tests.support.pressure import overload, stretched
+from tests.support.pressure import extra_s, overload, stretched
 
-from .access import SERVICE
+from .access import SERVICE, other_name
 from .calls import Calls
+from .checks import SESSION_TTL_S
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison
-from .fleet import DISK_BYTES, Agent, Fleet
-from .history import Absence, Fault, History, Rollback, Shift
+from .fleet import APART, DISK_BYTES, SPARE, Agent, Fleet
+from .history import Absence, Fault, History, Kind, Rollback, Shift, Stall
 from .load import Load
 from .locks import KEPT, holder_in
 from .machine import Machine
-from .schedule import FILL_ETCD, NETWORK, PUT_BACK, SOME_STAY_OFF, Round
+from .schedule import FILL_ETCD, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS, Round
 from .services import FIRST_PORT
 
 SECOND_AFTER_S: Final = 2.0
@@ -35,6 +37,10 @@ SECOND_AFTER_S: Final = 2.0
 LEAVE_LIMIT_S: Final = 60.0
 FLOOD_BYTES: Final = 200_000_000
 FLOOD_LIMIT_S: Final = 30.0
+STEPS_S: Final = (86_400.0, 86_400.0, 600.0, 20.0)
+"""By how much a clock is wrong."""
+STALL_LIMIT_S: Final = 3.0 * SESSION_TTL_S
+"""A session without renewals ends after twice its time to live."""
 
 Victim = TypeVar("Victim", bound=Machine)
 
@@ -100,6 +106,22 @@ class Nemesis:
             "large values, one misses": self._flood_without_one,
             "more than a disk holds": lambda _: self._flood(DISK_BYTES * 4 // 3),
             PUT_BACK: self._put_storage_back,
+            "new addresses": self._give_new_addresses,
+            "servers swap addresses": lambda it: self._swap_addresses(it, servers),
+            "clients swap addresses": lambda it: self._swap_addresses(it, fleet.clients),
+            "all swap addresses": lambda it: self._swap_addresses(it, fleet.all),
+            "a new name": lambda it: self._rename(it, other_name),
+            "a name in another case": lambda it: self._rename(it, str.swapcase),
+            "a namesake": lambda it: self._intrude(it, is_clone=False),
+            "a cloned data folder": lambda it: self._intrude(it, is_clone=True),
+            "the leader's clock is ahead": lambda it: self._step_clock(it, self._leader, 1),
+            "the leader's clock is behind": lambda it: self._step_clock(it, self._leader, -1),
+            "a clock is wrong": lambda it: self._step_clock(it, it.rng.choice(fleet.all), it.rng.choice((1, -1))),
+            "the leader's disk hangs": self._hang_leaders_disk,
+            "a disk hangs": lambda it: self._hang_disk(it, it.rng.choice(fleet.all)),
+            "the leader's catalog stops": lambda it: self._stall(it, self._leader.paused("catalog")),
+            "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, self._leader]), it.rng.choice(APART)),
+            TOKENS: lambda it: load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8)),
             "kill etcd's leader": lambda it: self._kill(it, self._etcd_leader, 2, 8),
             "kill most of etcd": lambda it: self._kill(it, it.rng.sample(members, it.rng.choice((2, 3))), 1, 10),
             "pause a member": lambda it: self._pause(it, it.rng.choice([*members, *self._etcd_leader])),
@@ -114,6 +136,7 @@ class Nemesis:
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
         """What lasts after the last round is not mended. Raises ``Untrue``."""
         await self._comparison.until_true()
+        await self._comparison.until_well()
         for number, names in enumerate(rounds, 1):
             self.doing = f"round {number} ({' + '.join(names)})"
             rng = random.Random(f"{seed} {number}")
@@ -131,6 +154,8 @@ class Nemesis:
             finally:
                 self._record(strikes, wanting)
         self.doing = f"the end, after {self.doing}"
+        if not self._lasting:
+            await self._comparison.until_well()
 
     async def _prepare(self, rng: random.Random, names: Round) -> None:
         """While all is well: moves the load, copies the storage if the round needs that, and then changes instances and tokens."""
@@ -150,10 +175,16 @@ class Nemesis:
         await self._deploy(self._spared)
         await self._load.renew_token()
         await asyncio.sleep(rng.uniform(0.5, 2.0) / self._haste)
-        leader = (await self._calls.ask(fleet.clients[0], "GET", "/v1/status/leader")).body or ""
-        self._leader = next((each for each in fleet.servers if leader.startswith(f"{each.host.address}:")), self._leader)
+        self._leader = await self._leader_at(fleet.clients[0]) or self._leader
         if fleet.etcd.members:
             self._etcd_leader = [await asyncio.to_thread(fleet.etcd.leader)]
+
+    async def _leader_at(self, agent: Agent) -> Agent | None:
+        began = self._history.now_s()
+        address = (await self._calls.ask(agent, "GET", "/v1/status/leader")).body or ""
+        leader = next((each for each in self._fleet.servers if address.startswith(f"{each.host.address}:")), None)
+        self._calls.note(Kind.LEADER, agent, "", began, leader.name if leader else "")
+        return leader
 
     async def _deploy(self, client: Agent) -> None:
         """Gives the client a second instance, or takes it away."""
@@ -178,7 +209,9 @@ class Nemesis:
         known_s = self._history.now_s()
         await asyncio.sleep(2.0 / self._haste)
         until_s = math.inf if is_last else self._history.now_s()
-        self._history.absences += [Absence(agent.name, known_s, until_s) for agent in self._fleet.all if not agent.is_on]
+        self._history.absences += [
+            Absence(agent.name, agent.host.address, known_s, until_s) for agent in self._fleet.all if not agent.is_on
+        ]
         if is_last:
             return wanting
         while self._lasting:
@@ -218,18 +251,18 @@ class Nemesis:
             self._let_last(agent.off())
         await self._kill(strike, self._fleet.machines, 0, 4)
 
-    async def _pause(self, strike: Strike, machine: Machine) -> None:
+    async def _pause(self, strike: Strike, machine: Machine, *only: str) -> None:
         strike.hit([machine])
-        with machine.paused():
+        with machine.paused(*only):
             await asyncio.sleep(self._for(strike, 0.3, 8))
 
     async def _stop(self, strike: Strike, agent: Agent) -> None:
         strike.hit([agent])
-        with agent.off(gently=True) as process:
+        with agent.off(gently=True) as processes:
             until = self._history.now_s() + stretched(LEAVE_LIMIT_S)
-            while process is not None and process.is_running and self._history.now_s() < until:  # noqa: ASYNC110 - nothing to await
+            while any(each.is_running for each in processes) and self._history.now_s() < until:  # noqa: ASYNC110 - nothing to await
                 await asyncio.sleep(0.1)
-            if process is not None:
+            for process in processes:
                 code = process.wait(0.0)  # the other fault may have killed it, or started it too recently for a handler of signals
                 assert code in (0, -signal.SIGKILL) or not process.lines, f"{agent.name} ended with {code}:\n{process.output[-2000:]}"
             await asyncio.sleep(self._for(strike, 0.5, 4))
@@ -237,6 +270,72 @@ class Nemesis:
     async def _fail_a_service(self, strike: Strike) -> None:
         services = self._fleet.services
         self._let_last(services.failure_of(strike.rng.choice(sorted(services.deployed))))
+
+    # Addresses and names
+
+    async def _give_new_addresses(self, strike: Strike) -> None:
+        fleet, rng = self._fleet, strike.rng
+        agents = rng.choice([[self._leader], rng.sample(fleet.clients, 1), fleet.servers, fleet.all])
+        await self._move(strike, agents, [fleet.lan.new_address() for _ in agents])
+
+    async def _swap_addresses(self, strike: Strike, agents: Sequence[Agent]) -> None:
+        """No agent keeps its address."""
+        ring = strike.rng.sample(agents, len(agents))
+        await self._move(strike, ring, [agent.host.address for agent in (*ring[1:], ring[0])])
+
+    async def _move(self, strike: Strike, agents: Sequence[Agent], addresses: Sequence[str]) -> None:
+        with _all(agent.off() for agent in strike.hit(agents)):
+            self._fleet.lan.move({agent.name: address for agent, address in zip(agents, addresses, strict=True)})
+            await asyncio.sleep(self._for(strike, 0, 4))
+
+    async def _rename(self, strike: Strike, change: Callable[[str], str]) -> None:
+        """Only an agent that runs at the end of the round: the cluster cannot know the new name of another one."""
+        await asyncio.sleep(SECOND_AFTER_S / self._haste)
+        (agent,) = strike.hit([strike.rng.choice([self._spared, *(each for each in self._fleet.servers if each.is_on), self._spared])])
+        with agent.off():
+            agent.node = change(agent.node)
+            await asyncio.sleep(self._for(strike, 0, 2))
+
+    async def _intrude(self, strike: Strike, *, is_clone: bool) -> None:
+        """A second machine has the name of a client, or its node ID, or both. It stays until every agent was compared with the truth."""
+        fleet = self._fleet
+        (original,) = strike.hit([self._doomed])
+        node = strike.rng.choice([original.node, other_name(original.node)]) if is_clone else original.node
+        self._let_last(fleet.intruding(original, node, is_clone=is_clone))
+        self._history.absences.append(Absence(SPARE, fleet.lan.hosts[SPARE].address, self._history.now_s(), math.inf))
+        await asyncio.sleep(self._for(strike, 6, 10) + extra_s(1.0))
+
+    # Clocks, and things that hang
+
+    async def _step_clock(self, strike: Strike, agent: Agent, direction: int) -> None:
+        strike.hit([agent])
+        with agent.hardware.clock_ahead(direction * strike.rng.choice(STEPS_S)):
+            await self._calls.ask(agent, "PUT", "/v1/kv/under-a-wrong-clock", body=str(strike.began_s).encode())
+            await asyncio.sleep(self._for(strike, 0, 6))
+
+    async def _hang_disk(self, strike: Strike, agent: Agent) -> None:
+        strike.hit([agent])
+        with agent.hardware.disk_hanging():
+            await asyncio.sleep(self._for(strike, 3, 12))
+
+    async def _hang_leaders_disk(self, strike: Strike) -> None:
+        """With the log on etcd, the leader can do its work without its disk."""
+        if self._fleet.etcd.members:
+            await self._hang_disk(strike, self._leader)
+        else:
+            await self._stall(strike, self._leader.hardware.disk_hanging())
+
+    async def _stall(self, strike: Strike, state: AbstractContextManager[object]) -> None:
+        """Keeps the leader in a state in which it makes no progress, until another server leads."""
+        (stuck,) = strike.hit([self._leader])
+        others = [server for server in self._fleet.servers if server is not stuck]
+        with state:
+            for other in itertools.cycle(others):
+                if await self._leader_at(other) in others or self._history.now_s() > strike.began_s + STALL_LIMIT_S:
+                    break
+                await asyncio.sleep(0.5)
+            await asyncio.sleep(self._for(strike, 0, 4))
+        self._history.stalls.append(Stall(strike.name, stuck.name, strike.began_s, self._history.now_s()))
 
     # The network
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final, TypeAlias
 
 Round: TypeAlias = tuple[str, ...]
-"""One fault, or two at once. After each round, every agent must tell the truth again."""
+"""Faults that happen at once; a seed gives one or two. After each round, every agent must tell the truth again."""
 
 PUT_BACK: Final = "put storage back"
 SOME_STAY_OFF: Final = "power cut, some stay off"
@@ -37,37 +37,61 @@ NETWORK: Final = (
 )
 DISKS: Final = ("fill a disk", "fill all disks")
 LARGE_VALUES: Final = ("large values, a restart", "large values, one misses", "more than a disk holds")
-ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK)
+MOVES: Final = (
+    "new addresses",
+    "servers swap addresses",
+    "clients swap addresses",
+    "all swap addresses",
+    "a new name",
+    "a name in another case",
+)
+INTRUDERS: Final = ("a namesake", "a cloned data folder")
+CLOCKS: Final = ("the leader's clock is ahead", "the leader's clock is behind", "a clock is wrong")
+ROLES: Final = ("the leader's catalog stops", "a role stops")
+"""In a run with one of these, the servers have their roles in several processes."""
+HANGS: Final = ("the leader's disk hangs", "a disk hangs", *ROLES)
+TOKENS: Final = "tokens come and go"
+ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK, *MOVES, *INTRUDERS, *CLOCKS, *HANGS, TOKENS)
 ETCD_NETWORK: Final = ("cut off etcd's leader", "the leader loses etcd", "the servers lose a member", "etcd's answers are lost")
 FILL_ETCD: Final = "fill etcd"
 ETCD: Final = ("kill etcd's leader", "kill most of etcd", "pause a member", "revoke and compact", FILL_ETCD, *ETCD_NETWORK)
 """In addition to ``ALL``, with the log on etcd."""
+
+BESIDE_INTRUDERS: Final = (
+    "kill a server", "kill the leader", "pause the leader", "stop a server", "a service fails", "large values, one misses",
+    "kill etcd's leader", "the leader's disk hangs", *ROLES, *CLOCKS, TOKENS,
+)  # fmt: skip
+"""With other faults, the first machine may seem dead. Then the second one is right to take its place."""
 
 IN_BRIEF: Final[Sequence[Round]] = (
     ("kill the leader", "delay packets"),
     ("pause the leader", "fill all disks"),
     ("cut off the leader", "kill a client"),
     (PUT_BACK, "lose packets"),
-    ("large values, one misses", "stop a server"),
-    (SOME_STAY_OFF,),
+    ("large values, one misses", "stop a server", TOKENS),
+    ("a namesake", "the leader's clock is ahead"),
+    (SOME_STAY_OFF, "all swap addresses"),
 )
 """One of each sort, for a run of about a minute."""
 IN_BRIEF_ON_ETCD: Final[Sequence[Round]] = (
     ("the leader loses etcd", "kill etcd's leader"),
     ("cut off etcd's leader", "large values, one misses"),
     ("etcd's answers are lost", "kill the leader"),
-    ("power cut",),
+    ("power cut", "servers swap addresses"),
 )
 
 ROUND_S: Final = 15.0
 """About the time of a round on an idle machine, with the recovery."""
 PAIR_SHARE: Final = 0.8
+DEALT: Final = 4
+"""The first faults of a run are dealt from one deck for all seeds, so that a few seeds in a row have all faults."""
 
 
 def rounds_of(seed: int, seconds: float, faults: Sequence[str] = ALL) -> list[Round]:
     """Faults are drawn from a shuffled deck, so a long run has all of them. Half of the runs end with machines that stay off."""
     rng = random.Random(seed)
-    deck: list[str] = []
+    shared = random.Random(0).sample(faults, len(faults))
+    deck = [shared[(seed * DEALT + place) % len(shared)] for place in range(DEALT)]
     rounds: list[Round] = []
 
     def draw(beside: str = "") -> str:
@@ -83,5 +107,7 @@ def rounds_of(seed: int, seconds: float, faults: Sequence[str] = ALL) -> list[Ro
 
 
 def _fit(one: str, other: str) -> bool:
-    """Two floods of large values would write the same keys."""
-    return one != other and not (one in LARGE_VALUES and other in LARGE_VALUES)
+    """Two floods of large values would write the same keys. After two moves, no machine might know an address of another one."""
+    if other and (one in INTRUDERS or other in INTRUDERS):
+        return one in BESIDE_INTRUDERS or other in BESIDE_INTRUDERS
+    return one != other and not any(one in group and other in group for group in (LARGE_VALUES, MOVES))

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from . import checks, truth
-from .history import Absence, Call, Fault, History, Kind, Rollback, Shift
+from .history import Absence, Call, Fault, History, Kind, Rollback, Shift, Stall, Term
 from .schedule import PUT_BACK
 from .values import SIZE_MAX, label_of, value_of
 
@@ -68,8 +68,8 @@ def test_a_watch_that_slept_through_a_change_is_found_unless_something_was_wrong
 def test_a_dead_client_in_dns_is_found_once_all_agents_knew_it() -> None:
     look_ups = [Call(Kind.DNS, "s1", "web", at, at + 0.1, True, "10.0.0.4 10.0.0.5") for at in (1.0, 5.0, 20.0, 26.0)]
     found = history(*look_ups)
-    found.absences.append(Absence("c1", 8, 25))
-    (problem,) = checks.dns_forgets_the_dead(found, {"c1": "10.0.0.4", "c2": "10.0.0.5"})
+    found.absences.append(Absence("c1", "10.0.0.4", 8, 25))
+    (problem,) = checks.dns_forgets_the_dead(found)
     assert problem.startswith("[20.00 to 20.10 s at s1: dns")
 
 
@@ -178,11 +178,12 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
     addresses = {"s1": "10.0.0.1", "s2": "10.0.0.2", "c1": "10.0.0.4", "c2": "10.0.0.5"}
     expected = truth.Truth(addresses, ["s1", "s2"], ["s2", "c2"], ["c1:80", "c1:81", "c2:80"], ["c1:81"]).expected()
     right = {
-        "living members": "c1 s1",
-        "instances in DNS": "c1:80",
+        "living members": "c1@10.0.0.4 s1@10.0.0.1",
+        "passing nodes": "c1 s1",
+        "instances in DNS": "c1:80@10.0.0.4",
         "addresses in DNS": "10.0.0.4",
-        "passing instances": "c1:80",
-        "passing instances, stale": "c1:80",
+        "passing instances": "c1:80@10.0.0.4",
+        "passing instances, stale": "c1:80@10.0.0.4",
         "all instances": "c1:80 c1:81 c2:80",
         "the holder of the lock": "c1",
         "node s1": "listed, passing",
@@ -194,7 +195,8 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
     assert checks.differences("s1", expected, right) == []
     assert len(checks.differences("s1", expected, {})) == len(right)
     wrong = [
-        ("instances in DNS", "c1:80 c2:80"),
+        ("instances in DNS", "c1:80@10.0.0.4 c2:80@10.0.0.5"),
+        ("instances in DNS", "c1:80@10.0.0.5"),
         ("passing instances", ""),
         ("node c2", "not listed"),
         ("node s2", "listed, passing"),
@@ -205,6 +207,19 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
         (problem,) = checks.differences("s1", expected, right | {question: answer})
         assert problem.startswith(f"at s1, {question}: expected ")
         assert problem.endswith(f", seen {answer!r}")
+
+
+def test_the_truth_has_a_renamed_node_under_its_new_name_in_any_case() -> None:
+    expected = truth.Truth({"c1": "10.0.0.4"}, [], [], ["c1:80"], [], {"c1": "C1X"}).expected()
+    for name, is_right in (("C1X", True), ("c1x", True), ("c1", False)):
+        entries = [{"Node": {"Node": name, "Address": "10.0.0.4"}, "Service": {"Port": 80}}]
+        assert (truth.instances_in(entries) in expected["passing instances"]) == is_right
+    assert expected["the holder of the lock"] == {"c1"}
+
+
+def test_an_intruder_may_be_a_member_but_not_in_the_place_of_the_first_machine() -> None:
+    members = [{"Name": "c1", "Addr": "10.0.0.9", "Status": 1}, {"Name": "c2", "Addr": "10.0.0.5", "Status": 1}]
+    assert truth.members_in(members, "10.0.0.9") == "c2@10.0.0.5"
 
 
 def hold(at: float, session: str, agent: str = "c1") -> Call:
@@ -241,6 +256,9 @@ def test_two_holders_of_a_lock_are_found(found: History, is_good: bool) -> None:
         (Fault("kill all servers", ("s1", "s2", "s3"), 3, 4, 8), False),
         (Fault("kill a client", ("c2",), 3, 4, 8), False),
         (Fault("fill a disk", ("c1",), 3, 4, 8), False),
+        (Fault("a namesake", ("c1",), 3, 4, 8), False),
+        (Fault("a clock is wrong", ("c1",), 3, 4, 8), False),
+        (Fault("a new name", ("c1",), 3, 4, 8), True),
         (Fault("kill a client", ("c1",), 0, 0.5, 1), False),
     ],
 )
@@ -253,6 +271,106 @@ def test_a_holder_may_lose_its_lock_only_if_its_node_could_seem_dead(fault: Faul
 def test_a_rollback_takes_only_the_locks_that_were_taken_after_the_copy() -> None:
     assert checks.living_holders_keep_locks(rolled_back(hold(12, "a"), loss(21, "a"))) == []
     assert checks.living_holders_keep_locks(rolled_back(hold(0, "a"), hold(12, "a"), loss(21, "a"))) != []
+
+
+def test_a_lock_that_passes_before_its_delay_is_found() -> None:
+    found = history(*(Call(Kind.DELAY, "c1", "lock", 10, 10 + seconds, True) for seconds in (0.5, checks.LOCK_DELAY_S, 30)))
+    (problem,) = checks.lock_delays_last(found)
+    assert problem.startswith("[10.00 to 10.50 s")
+
+
+def renewals(done: range, refused: range, ended: float) -> list[Call]:
+    calls = [Call(Kind.RENEWAL, "c1", "a", at, at + 0.1, at in done, problem="" if at in done else "500 x") for at in (*done, *refused)]
+    return [*calls, Call(Kind.RENEWAL, "c1", "a", ended, ended + 0.1, True, checks.ENDED)]
+
+
+@pytest.mark.parametrize(
+    ("found", "is_good", "why"),
+    [
+        (history(*renewals(range(5), range(5, 30), 30)[:-1]), True, "it lives"),
+        (history(*renewals(range(5), range(0), 5)), False, "it ends right after a renewal"),
+        (history(*renewals(range(5), range(5, 30), 30)), False, "renewals were refused"),
+        (history(*renewals(range(5), range(20, 30), 30)), True, "the program was too slow"),
+        (rolled_back(*renewals(range(12, 20), range(0), 21)), True, "it was made after the copy"),
+        (rolled_back(*renewals(range(20), range(0), 21)), False, "it is in the copy"),
+    ],
+)
+def test_a_session_may_end_only_if_its_program_did_not_ask(found: History, is_good: bool, why: str) -> None:
+    assert (checks.renewed_sessions_live(found) == []) == is_good, why
+
+
+@pytest.mark.parametrize(
+    ("token", "at", "value", "clock_at", "is_good"),
+    [
+        ("dated", 50, checks.VALID, None, True),
+        ("dated", 50, "", None, False),
+        ("dated", 99.5, "", None, True),  # the answer came after the date
+        ("dated", 101, "", None, True),
+        ("dated", 101, checks.VALID, None, False),
+        ("dated", 50, "", 45, True),
+        ("dated", 50, "", 35, False),  # the clock was right again when the token was made
+        ("dated", 50, "", 60, False),
+        ("dated", 101, checks.VALID, 100, True),
+        ("dated", 101, checks.VALID, 45, False),
+        ("load", 50, checks.VALID, None, True),
+        ("load", 50, "", 49, False),
+    ],
+)
+def test_a_token_is_valid_exactly_until_its_date(token: str, at: float, value: str, clock_at: float | None, is_good: bool) -> None:
+    found = history(Call(Kind.USE, "c1", token, at, at + 1, True, value))
+    found.terms["dated"] = Term(40, 100)
+    if clock_at is not None:
+        found.faults.append(Fault("a clock is wrong", ("s1",), clock_at, clock_at + 2, clock_at + 8))
+    assert (checks.tokens_end_at_their_date(found) == []) == is_good
+
+
+def test_a_rollback_takes_only_the_tokens_that_were_made_after_the_copy() -> None:
+    found = rolled_back(*(Call(Kind.USE, "c1", token, 21, 22, True, "") for token in ("old", "new")))
+    found.terms |= {"old": Term(0, 60), "new": Term(12, 72)}
+    (problem,) = checks.tokens_end_at_their_date(found)
+    assert "old" in problem
+
+
+@pytest.mark.parametrize(
+    ("leads_until", "other", "is_good"),
+    [
+        (8, None, True),
+        (30, None, False),
+        (30, Fault("a namesake", ("c1",), 0, 25, 40), False),
+        (30, Fault("kill a server", ("s2",), 0, 3, 40), False),
+        (30, Fault("kill a server", ("s2",), 0, 15, 40), True),
+        (30, Fault("power cut, some stay off", ("s2",), 0, 3, 40), True),
+    ],
+)
+def test_a_stuck_leader_may_stay_only_while_no_election_is_possible(leads_until: int, other: Fault | None, is_good: bool) -> None:
+    found = history(*(Call(Kind.LEADER, "s2", "", at, at + 0.1, True, "s1" if at < leads_until else "s3") for at in range(30)))
+    found.stalls.append(Stall("the leader's disk hangs", "s1", 0, 30))
+    found.faults += filter(None, [Fault("the leader's disk hangs", ("s1",), 0, 30, 40), other])
+    assert (checks.stuck_leaders_are_replaced(found) == []) == is_good
+
+
+@pytest.mark.parametrize(
+    ("right_at", "status", "is_good"),
+    [
+        (None, Call(Kind.STATUS, "c1", "c1", 65, 66, True, truth.WELL), False),
+        (None, Call(Kind.STATUS, "c1", "c1", 55, 56, True, truth.WELL), True),
+        (None, Call(Kind.STATUS, "c1", "c1", 85, 86, True, truth.WELL), True),
+        (None, Call(Kind.STATUS, "c2", "c2", 65, 66, True, truth.WELL), True),
+        (None, Call(Kind.STATUS, "c1", "c1", 65, 66, True, "servers: No leader."), True),
+        (30, Call(Kind.STATUS, "c1", "c1", 65, 66, True, truth.WELL), True),
+    ],
+)
+def test_well_is_a_false_claim_after_a_minute_of_wrong_answers(right_at: int | None, status: Call, is_good: bool) -> None:
+    comparisons = [Call(Kind.COMPARISON, "c1", "c1", at, at + 0.5, True, "" if at == right_at else "an old address") for at in range(80)]
+    assert (checks.status_admits_wrong_answers(history(*comparisons, status)) == []) == is_good
+
+
+def test_only_the_warning_of_a_small_disk_counts_as_well() -> None:
+    def said(subject: str, state: str) -> str:
+        return truth.verdicts_in({"state": state, "verdicts": [{"subject": subject, "state": state, "text": "Text."}]})
+
+    assert said("clock", "passing") == said("disk", "warning") == truth.WELL
+    assert (said("disk", "critical"), said("clock", "warning")) == ("disk: Text.", "clock: Text.")
 
 
 def test_a_disk_that_no_fault_filled_is_found() -> None:

@@ -24,12 +24,12 @@ from ..harness.lan import Lan, reason_against
 from . import checks
 from .calls import Calls
 from .comparison import Comparison
-from .fleet import Fleet
+from .fleet import SPARE, Fleet
 from .history import History
 from .load import Load
 from .nemesis import Nemesis
 from .report import render
-from .schedule import ALL, ETCD, IN_BRIEF, IN_BRIEF_ON_ETCD, rounds_of
+from .schedule import ALL, ETCD, IN_BRIEF, IN_BRIEF_ON_ETCD, ROLES, Round, rounds_of
 from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
@@ -60,17 +60,26 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
         pytest.skip(reason)
     names = [f"s{number}" for number in range(1, servers + 1)] + [f"c{number}" for number in range(1, CLIENTS + 1)]
     names += ["e1", "e2", "e3"] if engine == "etcd" else []
-    with Lan(names).running() as lan, Fleet(lan, tmp_path, other_rostra(tmp_path / "code")).running() as fleet:
+    faults, in_brief = (ALL + ETCD, IN_BRIEF_ON_ETCD) if engine == "etcd" else (ALL, IN_BRIEF)
+    rounds = ROUNDS or rounds_of(seed, SECONDS, faults) or in_brief
+    is_apart = any(name in ROLES for each in rounds for name in each)
+    program = other_rostra(tmp_path / "code")
+    with Lan([*names, SPARE]).running() as lan, Fleet(lan, tmp_path, program, is_apart=is_apart).running() as fleet:
         history = History()
         title = f"seed {seed}, {servers} servers on {engine}, {CLIENTS} clients, second 0 at {time.strftime('%H:%M:%S')}"
-        verdicts = asyncio.run(_run(fleet, history, seed))
+        verdicts = asyncio.run(_run(fleet, history, seed, rounds))
     verdicts |= {
         "reads are linearizable": checks.reads_are_linearizable(history),
         "watches wake in time": checks.watches_wake_in_time(history),
-        "DNS forgets the dead": checks.dns_forgets_the_dead(history, {agent.name: agent.host.address for agent in fleet.all}),
+        "DNS forgets the dead": checks.dns_forgets_the_dead(history),
         "DNS never denies the service": checks.dns_never_denies_the_service(history),
         "locks have one holder": checks.locks_have_one_holder(history),
         "living holders keep their locks": checks.living_holders_keep_locks(history),
+        "lock delays last": checks.lock_delays_last(history),
+        "renewed sessions live": checks.renewed_sessions_live(history),
+        "tokens end at their date": checks.tokens_end_at_their_date(history),
+        "stuck leaders are replaced": checks.stuck_leaders_are_replaced(history),
+        "the status admits wrong answers": checks.status_admits_wrong_answers(history),
         "the log leaves room": checks.the_log_leaves_room(history),
         "errors are clear": checks.errors_are_clear(history),
     }
@@ -86,17 +95,15 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
     assert len(history.calls) > 5 * (history.now_s() / history.pressure), "the load was not worth the name"
 
 
-async def _run(fleet: Fleet, history: History, seed: int) -> dict[str, Sequence[str]]:
+async def _run(fleet: Fleet, history: History, seed: int, rounds: Sequence[Round]) -> dict[str, Sequence[str]]:
     """Returns the verdicts that need the living cluster. The first round that does not heal ends the run."""
     with contextlib.closing(Calls(history)) as calls:
         load = Load(fleet, history, calls, random.Random(seed), PAUSE_S)
         comparison = Comparison(fleet, history, calls, load)
-        faults, in_brief = (ALL + ETCD, IN_BRIEF_ON_ETCD) if fleet.etcd.members else (ALL, IN_BRIEF)
-        rounds = ROUNDS or rounds_of(seed, SECONDS, faults)
-        nemesis = Nemesis(fleet, history, calls, load, comparison, haste=1.0 if rounds else 2.5)
+        nemesis = Nemesis(fleet, history, calls, load, comparison, haste=2.5 if IS_BRIEF else 1.0)
         try:
             async with load.running():
-                await nemesis.run(seed, rounds or in_brief)
+                await nemesis.run(seed, rounds)
                 try:
                     await asyncio.wait_for(load.write_last(), stretched(SEEN_LIMIT_S))
                 except TimeoutError:
@@ -129,7 +136,7 @@ def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]
 
 def _keep_evidence(fleet: Fleet, history: History, folder: Path) -> Path:
     folder.mkdir(exist_ok=True)
-    for machine in fleet.machines:
+    for machine in filter(None, [*fleet.machines, fleet.intruder]):
         shutil.copy(machine.log, folder)
     (folder / "calls.txt").write_text("".join(f"{each}\n" for each in (*history.rollbacks, *history.calls)))
     return folder

@@ -3,59 +3,96 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import Final
 
 from ..harness.http import Json
+
+WELL: Final = "well"
 
 
 @dataclass(frozen=True, slots=True)
 class Truth:
-    """``addresses`` has every node, ``off`` those whose machine is off. Instances are named ``NODE:PORT``."""
+    """``addresses`` has every machine, ``off`` those that are off. Instances are named ``MACHINE:PORT``. ``nodes`` has the name of a
+    machine in the cluster, if that is another one. Names are compared without their case."""
 
     addresses: Mapping[str, str]
     servers: Collection[str]
     off: Collection[str]
     deployed: Collection[str]
     failing: Collection[str]
+    nodes: Mapping[str, str] = field(default_factory=dict)
 
     def expected(self) -> dict[str, set[str]]:
         """A dead client is critical and still listed. A dead server may also be gone, because autopilot removes dead servers."""
-        living = [node for node in self.addresses if node not in self.off]
-        well = [instance for instance in self.deployed if _node_of(instance) in living and instance not in self.failing]
+        living = [machine for machine in self.addresses if machine not in self.off]
+        well = [instance for instance in self.deployed if _machine_of(instance) in living and instance not in self.failing]
         expected = {
-            "living members": {_words(living)},
-            "instances in DNS": {_words(well)},
-            "addresses in DNS": {_words({self.addresses[_node_of(instance)] for instance in well})},
-            "passing instances": {_words(well)},
-            "passing instances, stale": {_words(well)},
-            "all instances": {_words(self.deployed)},
-            "the holder of the lock": {node for node in living if node not in self.servers} or {""},
+            "living members": {_words(f"{self._node(machine)}@{self.addresses[machine]}" for machine in living)},
+            "passing nodes": {_words(map(self._node, living))},
+            "instances in DNS": {self._instances(well)},
+            "addresses in DNS": {_words({self.addresses[_machine_of(instance)] for instance in well})},
+            "passing instances": {self._instances(well)},
+            "passing instances, stale": {self._instances(well)},
+            "the holder of the lock": {machine for machine in living if machine not in self.servers} or {""},
+            "all instances": {_words(f"{self._node(_machine_of(each))}:{each.partition(':')[2]}" for each in self.deployed)},
         }
-        for node in self.addresses:
-            dead = {"listed, critical", "not listed"} if node in self.servers else {"listed, critical"}
-            expected[f"node {node}"] = dead if node in self.off else {"listed, passing"}
-        return expected | {f"server {node}": {"votes"} for node in living if node in self.servers}
+        for machine in self.addresses:
+            dead = {"listed, critical", "not listed"} if machine in self.servers else {"listed, critical"}
+            expected[f"node {machine}"] = dead if machine in self.off else {"listed, passing"}
+        return expected | {f"server {machine}": {"votes"} for machine in living if machine in self.servers}
+
+    def _node(self, machine: str) -> str:
+        return self.nodes.get(machine, machine)
+
+    def _instances(self, instances: Iterable[str]) -> str:
+        parts = (instance.partition(":") for instance in instances)
+        return _words(instance_at(self._node(machine), int(port), self.addresses[machine]) for machine, _, port in parts)
+
+
+def instance_at(node: str, port: int, address: str) -> str:
+    return f"{node.lower()}:{port}@{address}"
 
 
 def instances_in(entries: Json) -> str:
     """From ``/v1/health/service``."""
+    return _words(instance_at(entry["Node"]["Node"], entry["Service"]["Port"], entry["Node"]["Address"]) for entry in entries)
+
+
+def names_in(entries: Json) -> str:
+    """The same without addresses, because the catalog cannot know that of a machine that has moved and is off."""
     return _words(f"{entry['Node']['Node']}:{entry['Service']['Port']}" for entry in entries)
 
 
-def members_in(members: Json) -> str:
-    """The living ones, from ``/v1/agent/members``."""
-    return _words(member["Name"] for member in members if member["Status"] == 1)
+def members_in(members: Json, but_at: str) -> str:
+    """The living ones, from ``/v1/agent/members``. An intruder, at the address ``but_at``, may be a member."""
+    return _words(f"{member['Name']}@{member['Addr']}" for member in members if member["Status"] == 1 and member["Addr"] != but_at)
+
+
+def passing_in(checks: Json) -> str:
+    """The nodes that count as alive, from ``/v1/health/state/any``."""
+    return _words(check["Node"] for check in checks if (check["CheckID"], check["Status"]) == ("serfHealth", "passing"))
 
 
 def state_in(nodes: Json, checks: Json, node: str) -> str:
     """From ``/v1/catalog/nodes`` and ``/v1/health/state/any``."""
-    listed = "listed" if any(each["Node"] == node for each in nodes) else "not listed"
-    return ", ".join([listed, *(check["Status"] for check in checks if check["Node"] == node and check["CheckID"] == "serfHealth")])
+    listed = "listed" if any(each["Node"].lower() == node.lower() for each in nodes) else "not listed"
+    own = [check for check in checks if check["Node"].lower() == node.lower()]
+    return ", ".join([listed, *(check["Status"] for check in own if check["CheckID"] == "serfHealth")])
 
 
-def _node_of(instance: str) -> str:
+def verdicts_in(status: Json) -> str:
+    """``WELL``, or the other verdicts of ``/v1/console/status``. The disks of the tests are so small that they always get a warning, which
+    would hide every false claim. So that warning counts as well."""
+    found = [each for each in status["verdicts"] if each["state"] != "passing" and (each["subject"], each["state"]) != ("disk", "warning")]
+    if status["state"] == "passing" or not found:
+        return WELL
+    return " ".join(f"{each['subject']}: {each['text']}" for each in found)
+
+
+def _machine_of(instance: str) -> str:
     return instance.partition(":")[0]
 
 
 def _words(names: Iterable[str]) -> str:
-    return " ".join(sorted(names))
+    return " ".join(sorted(name.lower() for name in names))

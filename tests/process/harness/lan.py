@@ -9,13 +9,14 @@ delayed by netem; where the kernel has none, by a link too narrow for it (a toke
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import random
 import secrets
 import shutil
 import socket
 import subprocess
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -33,9 +34,9 @@ NARROW: Final = ("tbf", "rate", "400kbit", "burst", "16kb", "latency", "300ms")
 """Milliseconds of waiting for a server under the load of these tests, some hundred when it has more to say."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(eq=False, slots=True)
 class Host:
-    """A namespace of its own, with loopback and two interfaces."""
+    """A namespace of its own, with loopback and two interfaces. ``Lan.move`` changes ``address``."""
 
     name: str
     namespace: str
@@ -78,6 +79,7 @@ class Lan:
         self._cut: set[tuple[str, str]] = set()
         self._shaped: set[str] = set()
         self._has_netem = False
+        self._unused = itertools.cycle(range(100, 250))
         self.hosts = {
             name: Host(name, f"{self._tag}-{name}", *(f"{network}.{place}" for network in self._networks))
             for place, name in enumerate(names, 1)
@@ -107,16 +109,29 @@ class Lan:
     def is_whole(self) -> bool:
         return not self._cut
 
+    def new_address(self) -> str:
+        """An address that no host has."""
+        taken = {host.address for host in self.hosts.values()}
+        return next(address for place in self._unused if (address := f"{self._networks[0]}.{place}") not in taken)
+
+    def move(self, addresses: Mapping[str, str]) -> None:
+        """Gives these hosts other addresses, which may be each other's. Links that are cut stay so."""
+        for name, address in addresses.items():
+            host = self.hosts[name]
+            _batch(host.namespace, [f"address del {host.address}/24 dev eth0", f"address add {address}/24 dev eth0"])
+            host.address = address
+        self._introduce()
+
     def cut(self, sender: str, receiver: str) -> None:
         """From now on nothing that ``sender`` sends reaches ``receiver``."""
         if (sender, receiver) not in self._cut:
             self._cut.add((sender, receiver))
-            self._neighbour(sender, receiver, NOBODY)
+            _batch(self.hosts[sender].namespace, [self._entry(sender, receiver)])
 
     def mend(self, sender: str, receiver: str) -> None:
         if (sender, receiver) in self._cut:
             self._cut.discard((sender, receiver))
-            self._neighbour(sender, receiver, _mac(0, self._place(receiver)))
+            _batch(self.hosts[sender].namespace, [self._entry(sender, receiver)])
 
     def silence(self, senders: Collection[str], receivers: Collection[str]) -> None:
         """None of the receivers hears any of the senders."""
@@ -159,15 +174,18 @@ class Lan:
             _ip("-n", host.namespace, "link", "set", "lo", "up")
             for which, address in enumerate((host.address, host.client_address)):
                 self._plug(host, which, address)
-        for sender in self.hosts:  # known for good, so that cutting a link is only a change of the entry
-            for receiver in self.hosts:
-                if receiver != sender:
-                    self._neighbour(sender, receiver, _mac(0, self._place(receiver)))
+        self._introduce()
         some = next(iter(self.hosts.values())).namespace
         with contextlib.suppress(OSError):
             _tc(some, "replace", *DELAYED)
             self._has_netem = True
             _tc(some, "del")
+
+    def _introduce(self) -> None:
+        """Each host knows the others for good, so that cutting a link is only a change of the entry."""
+        for sender, host in self.hosts.items():
+            entries = [self._entry(sender, receiver) for receiver in self.hosts if receiver != sender]
+            _batch(host.namespace, ["neigh flush dev eth0 nud all", *entries])
 
     def _plug(self, host: Host, which: int, address: str) -> None:
         place = self._place(host.name)
@@ -183,9 +201,9 @@ class Lan:
         """The name of this machine's end of the host's link."""
         return f"{self._bridges[which]}{self._place(host.name)}"
 
-    def _neighbour(self, sender: str, receiver: str, mac: str) -> None:
-        address = self.hosts[receiver].address
-        _ip("-n", self.hosts[sender].namespace, "neigh", "replace", address, "lladdr", mac, "dev", "eth0", "nud", "permanent")
+    def _entry(self, sender: str, receiver: str) -> str:
+        mac = NOBODY if (sender, receiver) in self._cut else _mac(0, self._place(receiver))
+        return f"neigh replace {self.hosts[receiver].address} lladdr {mac} dev eth0 nud permanent"
 
     def _place(self, name: str) -> int:
         return list(self.hosts).index(name) + 1
@@ -220,8 +238,13 @@ def _ip(*arguments: str) -> None:
     _run("ip", *arguments)
 
 
-def _run(*command: str) -> None:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False)
+def _batch(namespace: str, commands: Sequence[str]) -> None:
+    _run("ip", "-n", namespace, "-batch", "-", lines=commands)
+
+
+def _run(*command: str, lines: Sequence[str] = ()) -> None:
+    text = "".join(f"{line}\n" for line in lines)
+    done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False)
     if done.returncode != 0:
         raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
 

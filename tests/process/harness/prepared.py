@@ -21,7 +21,8 @@ from rostra.testing.forked import Forked, ForkServer
 
 SERVERS: Final = 2
 """Members of a cluster must agree whatever the hash seeds of their processes are, so that not all have the same."""
-_servers: list[ForkServer] = []
+_servers: dict[str, list[ForkServer]] = {}
+"""By ``PYTHONPATH``, which only has an effect when Python starts."""
 
 
 def run(
@@ -53,8 +54,9 @@ def start(
 
 
 def _next_server(environment: Mapping[str, str]) -> ForkServer:
-    _servers.append(_start_server(environment) if len(_servers) < SERVERS else _servers.pop(0))
-    return _servers[-1]
+    servers = _servers.setdefault(environment.get("PYTHONPATH", ""), [])
+    servers.append(_start_server(environment) if len(servers) < SERVERS else servers.pop(0))
+    return servers[-1]
 
 
 def _start_server(environment: Mapping[str, str]) -> ForkServer:
