@@ -25,7 +25,7 @@ ENDED: Final = "has ended"
 LOCK_DELAY_S: Final = 2
 SESSION_TTL_S: Final = 10
 HAND_OVER_S: Final = 10.0
-"""For how long a leader may stay that makes no progress. Half of it is work, which takes longer on an overrun machine."""
+"""For how long a leader may stay that makes no progress. A second of it is work, which takes longer on an overrun machine."""
 WRONG_S: Final = 60.0
 """After answers have been wrong for this time, the status must show it."""
 CLOCKS_AGREE_S: Final = 0.1
@@ -140,6 +140,11 @@ def dns_forgets_the_dead(history: History) -> list[str]:
         for call in history.of(Kind.DNS)
         if absence.known_s < call.began_s and call.ended_s < absence.until_s and absence.address in call.value.split()
     ]
+
+
+def intruders_change_nothing(history: History) -> list[str]:
+    """Not even for a moment: the first machine would mend the damage with its next full sync, within the limit of a comparison."""
+    return [str(call) for call in history.of(Kind.INTRUSION) if call.value]
 
 
 def dns_never_denies_the_service(history: History) -> list[str]:
@@ -261,7 +266,7 @@ def _may_have_ended(history: History, clocks: Sequence[Fault], term: Term, call:
 def stuck_leaders_are_replaced(history: History) -> list[str]:
     """The time counts while no other fault can keep the servers from an election."""
     problems = []
-    limit_s = HAND_OVER_S * (1 + history.pressure) / 2
+    limit_s = HAND_OVER_S + history.pressure - 1
     for stall in history.stalls:
         beside = [fault for fault in history.faults if fault.began_s < stall.ended_s and fault.whole_s > stall.began_s]
         others = [fault for fault in beside if fault.name not in HARMLESS and fault.name != stall.fault]

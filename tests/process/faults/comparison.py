@@ -73,6 +73,25 @@ class Comparison:
                 raise Untrue("\n  ".join([f"the status is not well after {waited_s:.0f} s, although nothing is wrong", *found]))
             await asyncio.sleep(PAUSE_S)
 
+    async def beside_intruder(self, original: Agent, seconds: float) -> None:
+        """Records each moment at which the catalog has other instances than before, for so long after the intruder has begun to answer."""
+        fleet, history = self._fleet, self._history
+        assert fleet.intruder is not None
+        others = {client.node.lower() for client in fleet.clients if client is not original}
+        ports = [instance.partition(":") for instance in fleet.services.deployed]
+        right = sorted(
+            truth.instance_at(original.node, int(port), original.host.address) for name, _, port in ports if name == original.name
+        )
+        until_s = history.now_s() + seconds + extra_s(WORK_S) + WORK_S
+        while (began := history.now_s()) < until_s:
+            if (await self._calls.ask(fleet.intruder, "GET", "/v1/agent/members", within_s=PAUSE_S)).status:
+                until_s = min(until_s, began + seconds)
+            if not (answer := await self._get(original, f"/v1/health/service/{SERVICE}")).problem:
+                seen = truth.instances_in(entry for entry in answer.body if entry["Node"]["Node"].lower() not in others)
+                found = checks.differences(original.name, {"its instances": {" ".join(right)}}, {"its instances": seen})
+                self._calls.note(Kind.INTRUSION, original, SERVICE, began, "".join(found))
+            await asyncio.sleep(PAUSE_S / 2)
+
     async def _watch_on(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> None:
         """The run has failed. It goes on until the status had to show that, and was asked some times more."""
         until_s = self._history.now_s() + max(0.0, WRONG_S - LIMIT_S) + WATCH_ON_S

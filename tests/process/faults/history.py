@@ -26,6 +26,7 @@ class Kind(enum.Enum):
     DELAY = "from the end of a session until another one has its lock"
     RENEWAL = "renewal of a session"
     USE = "use of a token"
+    INTRUSION = "difference while an intruder runs"
     LEADER = "who leads"
     STATUS = "status"
     COMPARISON = "difference from the truth"

@@ -18,7 +18,7 @@ from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from tests.support.pressure import extra_s, overload, stretched
+from tests.support.pressure import overload, stretched
 
 from .access import SERVICE, other_name
 from .calls import Calls
@@ -121,7 +121,7 @@ class Nemesis:
             "a disk hangs": lambda it: self._hang_disk(it, it.rng.choice(fleet.all)),
             "the leader's catalog stops": lambda it: self._stall(it, self._leader.paused("catalog")),
             "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, self._leader]), it.rng.choice(APART)),
-            TOKENS: lambda it: load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8)),
+            TOKENS: lambda it: load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8) * min(overload(), 4)),
             "kill etcd's leader": lambda it: self._kill(it, self._etcd_leader, 2, 8),
             "kill most of etcd": lambda it: self._kill(it, it.rng.sample(members, it.rng.choice((2, 3))), 1, 10),
             "pause a member": lambda it: self._pause(it, it.rng.choice([*members, *self._etcd_leader])),
@@ -303,7 +303,7 @@ class Nemesis:
         node = strike.rng.choice([original.node, other_name(original.node)]) if is_clone else original.node
         self._let_last(fleet.intruding(original, node, is_clone=is_clone))
         self._history.absences.append(Absence(SPARE, fleet.lan.hosts[SPARE].address, self._history.now_s(), math.inf))
-        await asyncio.sleep(self._for(strike, 6, 10) + extra_s(1.0))
+        await self._comparison.beside_intruder(original, self._for(strike, 6, 10))
 
     # Clocks, and things that hang
 

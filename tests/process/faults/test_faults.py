@@ -73,6 +73,7 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
         "watches wake in time": checks.watches_wake_in_time(history),
         "DNS forgets the dead": checks.dns_forgets_the_dead(history),
         "DNS never denies the service": checks.dns_never_denies_the_service(history),
+        "intruders change nothing": checks.intruders_change_nothing(history),
         "locks have one holder": checks.locks_have_one_holder(history),
         "living holders keep their locks": checks.living_holders_keep_locks(history),
         "lock delays last": checks.lock_delays_last(history),
