@@ -18,7 +18,7 @@ from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from typing import Final, TypeVar
 
-from tests.support.pressure import overload, stretched
+from tests.support.pressure import extra_s, overload, stretched
 
 from .access import SERVICE, other_name
 from .calls import Calls
@@ -284,9 +284,14 @@ class Nemesis:
         await self._move(strike, ring, [agent.host.address for agent in (*ring[1:], ring[0])])
 
     async def _move(self, strike: Strike, agents: Sequence[Agent], addresses: Sequence[str]) -> None:
-        with _all(agent.off() for agent in strike.hit(agents)):
-            self._fleet.lan.move({agent.name: address for agent, address in zip(agents, addresses, strict=True)})
-            await asyncio.sleep(self._for(strike, 0, 4))
+        """The servers start one after the other, so that each calls the old addresses of those that gossip has not found yet."""
+        offs = {agent: agent.off() for agent in strike.hit(agents)}
+        for off in offs.values():
+            off.__enter__()
+        self._fleet.lan.move({agent.name: address for agent, address in zip(agents, addresses, strict=True)})
+        for agent, off in offs.items():
+            await asyncio.sleep(self._for(strike, 2, 4) + extra_s(0.3) if agent in self._fleet.servers else self._for(strike, 0, 1))
+            off.__exit__(None, None, None)
 
     async def _rename(self, strike: Strike, change: Callable[[str], str]) -> None:
         """Only an agent that runs at the end of the round: the cluster cannot know the new name of another one."""
