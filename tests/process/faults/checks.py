@@ -264,13 +264,14 @@ def _may_have_ended(history: History, clocks: Sequence[Fault], term: Term, call:
 
 
 def stuck_leaders_are_replaced(history: History) -> list[str]:
-    """The time counts while no other fault can keep the servers from an election."""
+    """The time counts while no other fault can keep the servers from an election, or has restarted the stuck server."""
     problems = []
     limit_s = HAND_OVER_S + history.pressure - 1
     for stall in history.stalls:
         beside = [fault for fault in history.faults if fault.began_s < stall.ended_s and fault.whole_s > stall.began_s]
         others = [fault for fault in beside if fault.name not in HARMLESS and fault.name != stall.fault]
-        free_s = max([stall.began_s, *(fault.whole_s if fault.name == SOME_STAY_OFF else fault.mended_s + limit_s for fault in others)])
+        lasting = [fault for fault in others if fault.name in (SOME_STAY_OFF, FILL_ETCD) or stall.agent in fault.agents]
+        free_s = max([stall.began_s, *(fault.whole_s if fault in lasting else fault.mended_s + limit_s for fault in others)])
         leads = [
             call for call in history.of(Kind.LEADER) if call.value == stall.agent and free_s < call.began_s < call.ended_s < stall.ended_s
         ]

@@ -345,6 +345,7 @@ def test_a_rollback_takes_only_the_tokens_that_were_made_after_the_copy() -> Non
         (30, Fault("a namesake", ("c1",), 0, 25, 40), False),
         (30, Fault("kill a server", ("s2",), 0, 3, 40), False),
         (30, Fault("kill a server", ("s2",), 0, 15, 40), True),
+        (30, Fault("kill the leader", ("s1",), 0, 3, 40), True),
         (30, Fault("power cut, some stay off", ("s2",), 0, 3, 40), True),
     ],
 )
