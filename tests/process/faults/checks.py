@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from .history import Call, Fault, History, Kind, Term
-from .schedule import CLOCKS, DISKS, FILL_ETCD, INTRUDERS, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS
+from .schedule import CLOCKS, DISKS, FILL_ETCD, HANGING_DISKS, INTRUDERS, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS
 from .truth import WELL
 
 CLEAR: Final = re.compile(r"(5\d\d|429) \S|403 .*no server answers")
@@ -293,8 +293,8 @@ def status_admits_wrong_answers(history: History) -> list[str]:
 
 
 def the_log_leaves_room(history: History) -> list[str]:
-    """The data is a few MB, however often it is rewritten. So no write is refused for lack of room, unless a fault filled a disk."""
-    filled = [fault for fault in history.faults if fault.name in (*DISKS, FILL_ETCD)]
+    """The data is a few MB, however often it is rewritten. So no write is refused for its disk, unless a fault filled or stalled one."""
+    filled = [fault for fault in history.faults if fault.name in (*DISKS, *HANGING_DISKS, FILL_ETCD)]
     refused = [call for call in history.calls if NO_ROOM.match(call.problem)]
     return [f"{call}, although nobody else filled a disk" for call in refused if not _is_troubled(filled, call.began_s, call.ended_s)]
 

@@ -49,9 +49,9 @@ INTRUDERS: Final = ("a namesake", "a cloned data folder")
 CLOCKS: Final = ("the leader's clock is ahead", "the leader's clock is behind", "a clock is wrong")
 ROLES: Final = ("the leader's catalog stops", "a role stops")
 """In a run with one of these, the servers have their roles in several processes."""
-HANGS: Final = ("the leader's disk hangs", "a disk hangs", *ROLES)
+HANGING_DISKS: Final = ("the leader's disk hangs", "a disk hangs")
 TOKENS: Final = "tokens come and go"
-ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK, *MOVES, *INTRUDERS, *CLOCKS, *HANGS, TOKENS)
+ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK, *MOVES, *INTRUDERS, *CLOCKS, *HANGING_DISKS, *ROLES, TOKENS)
 ETCD_NETWORK: Final = ("cut off etcd's leader", "the leader loses etcd", "the servers lose a member", "etcd's answers are lost")
 FILL_ETCD: Final = "fill etcd"
 ETCD: Final = ("kill etcd's leader", "kill most of etcd", "pause a member", "revoke and compact", FILL_ETCD, *ETCD_NETWORK)
