@@ -50,7 +50,6 @@ def first_requests(nodes: Iterable[str]) -> Iterator[tuple[str, Json]]:
     yield "/v1/acl/token", token("load")
     yield "/v1/acl/token", token("dns", TemplatedPolicies=[{"TemplateName": "builtin/dns"}])
     yield "/v1/acl/token", token(SERVICE, ServiceIdentities=[{"ServiceName": SERVICE}])
-    yield "/v1/catalog/register", {"Node": PROGRAMS, "Address": "192.0.2.3"}
     for node in nodes:
         names = (node.upper(), other_name(node), other_name(node).upper())
         yield "/v1/acl/policy", {"Name": node, "Rules": " ".join(f'node "{name}" {{ policy = "write" }}' for name in names)}

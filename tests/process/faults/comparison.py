@@ -159,7 +159,7 @@ class Comparison:
         seen["a write"] = (await self._calls.ask(agent, "PUT", f"/v1/kv/written-at/{agent.name}")).problem or "done"
         seen["the lock delay"] = "goes on" if self._load.timers.delayed_since_s < self._began_s else "has ended"
         possible = checks.possible_values(self._history, asked_s)
-        expected = {"a write": {"done"}, "a key without a token": {""}, "the lock delay": {"has ended"}}
+        expected = {"a write": {"done"}, "a key without a token": {"" if self._fleet.has_acl else VALID}, "the lock delay": {"has ended"}}
         expected |= {question: possible[name] for question, name in subjects.items()}
         lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
         return checks.differences(agent.name, expected, seen) + lost

@@ -111,8 +111,9 @@ class Fleet:
     ``SPARE`` is for intruders. With ``is_apart``, the roles of each server run in several processes.
     """
 
-    def __init__(self, lan: Lan, folder: Path, program: Program | None = None, *, is_apart: bool = False) -> None:
+    def __init__(self, lan: Lan, folder: Path, program: Program | None = None, *, is_apart: bool = False, has_acl: bool = True) -> None:
         self.lan = lan
+        self.has_acl = has_acl
         self._program = program
         self.folder = folder
         self.services = Services(lan.own_address)
@@ -136,7 +137,8 @@ class Fleet:
         """It has the tokens of the machine ``owner``. Each start names the addresses that the servers have then."""
 
         def all_flags() -> list[str]:
-            return [f"-hcl={access.settings_of(owner)}", *flags, *(f"-retry-join={server.host.address}" for server in self.servers)]
+            acl = [f"-hcl={access.settings_of(owner)}"] if self.has_acl else []
+            return [*acl, *flags, *(f"-retry-join={server.host.address}" for server in self.servers)]
 
         return Agent(host, self._program, self.folder / host.name, all_flags, apart)
 
@@ -178,8 +180,9 @@ class Fleet:
             for server in self.servers:
                 server.start()
             first = self.servers[0]
-            eventually(lambda: first.operate("GET", "/v1/acl/token/self"), START_LIMIT_S, "the operator's token is valid")
-            for path, body in access.first_requests(agent.name for agent in self.all):
+            node = {"Node": access.PROGRAMS, "Address": "192.0.2.3"}
+            eventually(lambda: first.operate("PUT", "/v1/catalog/register", node), START_LIMIT_S, "the operator can write")
+            for path, body in access.first_requests(agent.name for agent in self.all) if self.has_acl else ():
                 first.operate("PUT", path, body)
             for client in self.clients:
                 client.start()

@@ -54,7 +54,8 @@ class Load:
         writing = [self._register(), self._register(), self._store(), self._renew_tokens(), *map(self._write, REGISTERS)]
         others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
-        others += [self.timers.pass_locks(), self.timers.renew_a_session(), self.timers.use_dated_tokens()]
+        others += [self.timers.pass_locks(), self.timers.renew_a_session()]
+        others += [self.timers.use_dated_tokens()] if self._fleet.has_acl else []
         others += map(self._ask_for_status, self._fleet.all)
         async with asyncio.TaskGroup() as self._tasks:
             self._writers = [self._tasks.create_task(each) for each in writing]
@@ -102,6 +103,8 @@ class Load:
 
     async def renew_token(self) -> None:
         """Makes a token and uses it at every agent, so that each remembers its rights. Deletes the oldest one."""
+        if not self._fleet.has_acl:
+            return
         name, change = f"token-{next(self._numbers)}", self._calls.change
         if await change(Kind.TOKEN, self._choose(), name, VALID, "/v1/acl/token", token="operator", body=access.token(name)):
             self.tokens.append(name)

@@ -106,6 +106,11 @@ def rounds_of(seed: int, seconds: float, faults: Sequence[str] = ALL) -> list[Ro
     return rounds
 
 
+def has_access_control(seed: int) -> bool:
+    """Every tenth seed runs without. With it, a server ends a connection that was meant for another one, which hides old connections."""
+    return seed % 10 != 0
+
+
 def _fit(one: str, other: str) -> bool:
     """Two floods of large values would write the same keys. After two moves, no machine might know an address of another one."""
     if other and (one in INTRUDERS or other in INTRUDERS):

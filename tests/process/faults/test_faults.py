@@ -29,7 +29,7 @@ from .history import History
 from .load import Load
 from .nemesis import Nemesis
 from .report import render
-from .schedule import ALL, ETCD, IN_BRIEF, IN_BRIEF_ON_ETCD, ROLES, Round, rounds_of
+from .schedule import ALL, ETCD, IN_BRIEF, IN_BRIEF_ON_ETCD, ROLES, Round, has_access_control, rounds_of
 from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
@@ -64,7 +64,8 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
     rounds = ROUNDS or rounds_of(seed, SECONDS, faults) or in_brief
     is_apart = any(name in ROLES for each in rounds for name in each)
     program = other_rostra(tmp_path / "code")
-    with Lan([*names, SPARE]).running() as lan, Fleet(lan, tmp_path, program, is_apart=is_apart).running() as fleet:
+    has_acl = has_access_control(seed)
+    with Lan([*names, SPARE]).running() as lan, Fleet(lan, tmp_path, program, is_apart=is_apart, has_acl=has_acl).running() as fleet:
         history = History()
         title = f"seed {seed}, {servers} servers on {engine}, {CLIENTS} clients, second 0 at {time.strftime('%H:%M:%S')}"
         verdicts = asyncio.run(_run(fleet, history, seed, rounds))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from .schedule import ALL, BESIDE_INTRUDERS, ETCD, INTRUDERS, MOVES, SOME_STAY_OFF, rounds_of
+from .schedule import ALL, BESIDE_INTRUDERS, ETCD, INTRUDERS, MOVES, SOME_STAY_OFF, has_access_control, rounds_of
 
 
 def test_a_seed_repeats_its_faults() -> None:
@@ -22,6 +22,11 @@ def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs() -> None:
 
 def test_thirty_runs_of_a_minute_on_etcd_have_every_fault() -> None:
     assert {name for seed in range(1, 31) for names in rounds_of(seed, 60, ALL + ETCD) for name in names} == set(ALL + ETCD)
+
+
+def test_servers_swap_addresses_with_and_without_access_control() -> None:
+    seeds = [seed for seed in range(1, 31) if any("servers swap addresses" in names for names in rounds_of(seed, 60))]
+    assert set(map(has_access_control, seeds)) == {True, False}
 
 
 def test_no_round_has_two_moves_or_gives_an_intruder_a_right_to_the_name() -> None:
