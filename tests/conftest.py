@@ -64,7 +64,7 @@ SLOW = (
     "process/test_pages.py", "browser/", "process/gateway/test_schemathesis.py", "process/cluster/test_membership.py",
     "interop/gossip/test_every_kind.py", "process/faults/test_faults.py", "process/deploy/test_addresses.py",
     "process/cluster/test_partition_of_three.py", "interop/stack/test_nomad.py", "interop/stack/test_vault.py",
-    "process/admission/test_life.py",
+    "process/admission/test_life.py", "process/faults/test_moved.py",
 )  # fmt: skip
 """Files that take over a minute, and one folder, the longest first."""
 ONE_PROCESS = "tests/browser"

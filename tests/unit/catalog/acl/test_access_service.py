@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 import uuid
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
@@ -195,9 +196,8 @@ async def test_a_secret_in_place_of_the_accessor_id_is_not_reported_as_deleted(a
 
 
 async def test_the_leader_removes_expired_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Entries of the log that the tests keep have their index as time."""
     monkeypatch.setattr("rostra.catalog.acl.writes.MIN_TTL_S", 0.0)
-    monkeypatch.setattr(world.role.acl_servicer, "_clock_ns", lambda: 1)
+    world.consensus.first_ns = time.time_ns()
     made = await token(world.access, Token(""), ttl_ns=1)
     await world.until(lambda: made.accessor_id not in world.role.driver.state.store.access.tokens)
 
