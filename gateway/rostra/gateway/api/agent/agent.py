@@ -10,7 +10,6 @@ from functools import partial
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import asdict
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
@@ -99,7 +98,11 @@ class AgentEndpoints(Subject):
 
     async def processes(self, request: Request) -> Answer:
         listed = self._backends.processes()
-        return self._json(request, [ProcessRecord(**{**asdict(each), "state": each.state.value}) for each in listed])
+        records = [
+            ProcessRecord(each.name, each.roles, each.state.value, each.reason, each.version, each.address, each.host, each.pid)
+            for each in listed
+        ]
+        return self._json(request, records)
 
     async def members(self, request: Request) -> Answer:
         if request.parameters.get("segment", "") not in ("", "_all"):
