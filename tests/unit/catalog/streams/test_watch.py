@@ -23,6 +23,7 @@ from rostra.common.role_clients.messages import (
     WriteResult,
 )
 from rostra.errors import BadRequest, Conflict, NoLeader, NotReady
+from tests.support.virtual_time import stopped_clock
 
 from ..conftest import World, stop
 from ..helpers import ID_1, ID_2, alive, registration, service
@@ -215,15 +216,16 @@ async def test_a_catalog_whose_streams_break_as_it_is_stopped_stops(near: World)
 async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_sent(near: World) -> None:
     near.consensus.knows_at_once = True
     await near.client.register(registration("a"))
-    async with near.streams.watch() as watch:
-        await watch.send(Subscribe(7, NODES, 0, ""))
-        assert watch.reach(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
-        assert await snapshot(watch) == (1, ["a"])
-        assert watch.reach(Consistency.DEFAULT) == 1
-        await near.client.register(registration("b"))
-        await near.until(lambda: near.role.driver.state.applied_index == 2)
-        assert watch.reach(Consistency.DEFAULT) == 0, "the delta is on its way"
-        assert isinstance(await next_event(watch), Delta)
-        assert watch.reach(Consistency.DEFAULT) == 2
-        near.consensus.knows_at_once = False
-        assert watch.reach(Consistency.DEFAULT) == 0
+    with stopped_clock():  # a regular report would be one more message on its way
+        async with near.streams.watch() as watch:
+            await watch.send(Subscribe(7, NODES, 0, ""))
+            assert watch.reach(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
+            assert await snapshot(watch) == (1, ["a"])
+            assert watch.reach(Consistency.DEFAULT) == 1
+            await near.client.register(registration("b"))
+            assert near.role.driver.state.applied_index == 2
+            assert watch.reach(Consistency.DEFAULT) == 0, "the delta is on its way"
+            assert isinstance(await next_event(watch), Delta)
+            assert watch.reach(Consistency.DEFAULT) == 2
+            near.consensus.knows_at_once = False
+            assert watch.reach(Consistency.DEFAULT) == 0
