@@ -150,6 +150,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             recording.outcome = CommandOutcome(0)
         return catalog_pb2.AuthorizeOperationResponse()
 
+    @in_any_datacenter(CatalogServiceStub)
     async def MirrorKeyChange(self, request: catalog_pb2.MirrorKeyChangeRequest, context: Any) -> catalog_pb2.MirrorKeyChangeResponse:
         (await self._reads.caller(request.header, Consistency.STALE)).require(Resource.KEYRING, Level.WRITE)
         if not request.action:
