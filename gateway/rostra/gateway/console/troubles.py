@@ -49,28 +49,20 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
 
 
 def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:
-    texts, kinds, is_critical = [], [], False
-    for each in own:
-        if (kind := KINDS.get(each.kind, NEWER)).subject == subject:
-            details = each.details if not each.about or sight.may_see(each.about) else ""
-            texts.append(f"{sight.node}: {kind.text} {_concerns([each.about], sight)}{details}".strip())
-            kinds.append(kind)
-            is_critical |= kind.is_critical
-    for name in sorted({each.kind for each, _ in others}):
-        if (kind := KINDS.get(name, NEWER)).subject == subject:
-            nodes = _names(node for each, node in others if each.kind == name)
-            texts.append(f"{nodes}: {kind.text} {_concerns((each.about for each, _ in others if each.kind == name), sight)}".strip())
-            kinds.append(kind)
-    if not texts:
+    """Each kind is told once, with all nodes that report it."""
+    reports = [*((each, sight.node) for each in own), *others]
+    kinds = {each.kind: kind for each, _ in reports if (kind := KINDS.get(each.kind, NEWER)).subject == subject}
+    if not kinds:
         return None
-    return Verdict(
-        State.CRITICAL if is_critical else State.WARNING, " ".join(texts), " ".join(dict.fromkeys(each.advice for each in kinds))
-    )
-
-
-def _concerns(nodes: Iterable[str], sight: Sight) -> str:
-    names = _names(node for node in nodes if node and sight.may_see(node))
-    return names and f"It concerns {names}. "
+    sentences = []
+    for name, kind in kinds.items():
+        sentences.append(f"{_names(node for each, node in reports if each.kind == name)}: {kind.text}")
+        if about := _names(each.about for each, _ in reports if each.kind == name and each.about and sight.may_see(each.about)):
+            sentences.append(f"It concerns {about}.")
+        sentences += [each.details for each in own if each.kind == name and each.details and (not each.about or sight.may_see(each.about))]
+    is_critical = any(kinds[each.kind].is_critical for each in own if each.kind in kinds)
+    advice = " ".join(dict.fromkeys(each.advice for each in kinds.values()))
+    return Verdict(State.CRITICAL if is_critical else State.WARNING, " ".join(sentences), advice)
 
 
 def _names(nodes: Iterable[str]) -> str:

@@ -33,7 +33,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         "identity",
         True,
         "Another living machine has this node's name or ID, so this node writes nothing to the catalog.",
-        "Give this machine its own -node name. If its data folder is a copy, empty it.",
+        "Give the second machine its own -node name. If its data folder is a copy, empty it.",
     ),
     "namesake": Kind(
         "identity",

@@ -53,6 +53,11 @@ def test_the_claimed_name_is_shown_only_to_a_token_that_may_read_that_node():
     assert "web" not in found.text
 
 
+def test_a_kind_is_told_once_for_all_nodes_that_report_it():
+    text = judged(Trouble("namesake", "web", "Both answer."), members=[with_tags("web", trouble="namesake:web")])["identity"].text
+    assert text == f"here, web: {KINDS['namesake'].text} It concerns web. Both answer."
+
+
 def test_many_nodes_are_counted():
     text = judged(members=[with_tags(f"n{number:04}", trouble="clock_off") for number in range(2000)])["clock"].text
     assert text.startswith("n0000, n0001, n0002 and 1,997 more: ")
