@@ -75,7 +75,7 @@ def test_nodes_have_and_listen_on_the_addresses_of_both_versions(machines: list[
     tagged = json.loads(two.curl(f"{api}/catalog/node/one", token))["Node"]["TaggedAddresses"]
     assert [tagged[tag] for tag in ("lan_ipv4", "lan_ipv6", "wan_ipv4", "wan_ipv6")] == [one.host.address, one.ipv6] * 2
     for address in (one.host.address, one.ipv6):
-        eventually(lambda address=address: two.open_ports(address) == FOR_AGENTS + FOR_CLIENTS, LIMIT_S, f"all ports at {address}")  # type: ignore[misc]
+        eventually(lambda address=address: two.open_ports(address) == FOR_AGENTS + FOR_CLIENTS, LIMIT_S, f"all ports at {address}")
     for name, transport in (("one.node.consul", "+notcp"), ("consul.service.consul", "+tcp")):
         eventually(lambda: two.dig(one.ipv6, transport, name, "A", name, "AAAA") == [one.host.address, one.ipv6], LIMIT_S, name)  # noqa: B023
 

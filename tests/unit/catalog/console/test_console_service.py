@@ -296,7 +296,7 @@ async def test_find_says_if_it_has_not_searched_within_all_keys(world: World, mo
 
 async def test_a_check_with_a_definition_in_the_catalog_is_one_that_no_agent_runs(world: World) -> None:
     definitions = {"plain": {}, "tcp": {"tcp": "10.0.0.1:80"}, "timed": {"interval_s": 1.0}, "ttl": {"ttl_s": 5.0}}
-    checks = tuple(Check("n1", name, name, PASSING, definition=CheckDefinition(**fields)) for name, fields in definitions.items())  # type: ignore[arg-type]
+    checks = tuple(Check("n1", name, name, PASSING, definition=CheckDefinition(**fields)) for name, fields in definitions.items())
     await world.client.register(instance(1))
     await world.client.register(Registration(Node("n1", "10.0.0.1"), checks=checks))
     answer = await world.console.list_instances(Instances(node="n1"))

@@ -97,7 +97,7 @@ async def test_a_stream_is_not_read_while_its_answers_wait(guarded: World, reque
 )
 async def test_requests_that_wait_for_their_token_count_too(guarded: World, request_of: Callable[[int], Any]) -> None:
     known = asyncio.Event()
-    guarded.role.stream_servicer._access._catch_up = known.wait  # type: ignore[assignment]
+    guarded.role.stream_servicer._access._catch_up = known.wait
     flood = Flood(guarded, request_of)
 
     async def read() -> None:

@@ -26,7 +26,7 @@ def sending(world: World, data: bytes) -> HttpProtocol:
 
 
 def statuses(protocol: HttpProtocol) -> list[int]:
-    return [int(call.args[0][9:12]) for call in protocol.transport.write.call_args_list]  # type: ignore[attr-defined]
+    return [int(call.args[0][9:12]) for call in protocol.transport.write.call_args_list]
 
 
 def refused(why: str) -> float:
@@ -65,7 +65,7 @@ async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: Worl
     for each in burst[AT_ONCE:]:
         for now in (1.0, 100.0, 200.0):
             each.sweep(now)
-        each.transport.close.assert_not_called()  # type: ignore[attr-defined]
+        each.transport.close.assert_not_called()
     await until(lambda: all(statuses(each) == [404] for each in burst))
     counted = refused("idle_timeout")
     for each in burst:
@@ -81,7 +81,7 @@ async def test_a_request_that_came_while_the_process_stood_still_is_answered(wor
     connection.writer.write(OTHER[:begun])
     await until(lambda: world.role.door.connections == 1)
     (protocol,) = world.role.door._connections
-    await until(lambda: protocol._in_message == bool(begun))  # type: ignore[attr-defined]
+    await until(lambda: protocol._in_message == bool(begun))
     protocol.sweep(1.0)
     connection.writer.write(OTHER[begun:])
     protocol.sweep(1000.0)

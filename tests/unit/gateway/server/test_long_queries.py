@@ -49,8 +49,8 @@ async def test_a_waiting_query_keeps_no_body(world: World) -> None:
     connection.send("GET", "/v1/health/service/web?index=999", bytes(1000))
     await until(lambda: world.blocked == 1)
     (protocol,) = world.role.door._connections
-    await until(lambda: not protocol._in_message)  # type: ignore[attr-defined]
-    assert not protocol._current._body  # type: ignore[attr-defined]
+    await until(lambda: not protocol._in_message)
+    assert not protocol._current._body
 
 
 async def test_long_requests_do_not_fill_the_caches(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

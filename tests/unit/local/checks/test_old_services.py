@@ -42,7 +42,7 @@ async def service(kind: str, files: tuple[Path, Path], ciphers: str = "ALL", ver
 async def status(kind: str, port: int, *, name: str = "", is_strict: bool = False) -> HealthStatus:
     """Without ``name``, the check does not verify."""
     target = {kind: f"{'https://' if kind == 'http' else ''}127.0.0.1:{port}"}
-    definition = CheckDefinition(**target, tcp_use_tls=True, tls_skip_verify=not name, tls_server_name=name, timeout_s=30.0)  # type: ignore[arg-type]
+    definition = CheckDefinition(**target, tcp_use_tls=True, tls_skip_verify=not name, tls_server_name=name, timeout_s=30.0)
     runner = runner_for(definition, Dialer(is_strict=is_strict), 4096)
     assert runner is not None
     return (await runner.run()).status
