@@ -409,9 +409,9 @@ class Core:
         if self.serf.members.member(name) is None and address.is_usable and self._departure is None:
             self._output.packets.append(self._dissemination.alone(address, self._prober.search(name, address)))
 
-    def prefer(self, name: str, node_id: str, now: float) -> None:
-        """Gives the name to the process with this node ID, if it is alive and a second one has the name."""
-        self.namesakes.prefer(name, node_id, now)
+    def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
+        """Gives the name to the process with this node ID, if it is alive and a second one has the name. Among copies, ``host`` decides."""
+        self.namesakes.prefer(name, node_id, host, now)
         self._forward_events(now)
 
     def recall(self, name: str, address: Address, tags: Mapping[str, str], now: float) -> None:

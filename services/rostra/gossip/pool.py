@@ -330,9 +330,9 @@ class Pool:
         if _is_member_name(name):
             self._driver.command(lambda _: self._core.search(name, self._last_address(name, host, self.address.port)))
 
-    def prefer(self, name: str, node_id: str) -> None:
-        """Gives the name to the process with this node ID, if it is alive and a second one has the name."""
-        self._driver.command(lambda now: self._core.prefer(name, node_id, now))
+    def prefer(self, name: str, node_id: str, host: str) -> None:
+        """Gives the name to the process with this node ID, if it is alive and a second one has the name. Among copies, ``host`` decides."""
+        self._driver.command(lambda now: self._core.prefer(name, node_id, host, now))
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None:
         """Lists an unknown member as failed. It is tried again only if it was a member at ``host`` in the last run: a restored backup can

@@ -72,7 +72,7 @@ class GossipPool(Protocol):
 
     def search(self, name: str, host: str) -> None: ...
 
-    def prefer(self, name: str, node_id: str) -> None: ...
+    def prefer(self, name: str, node_id: str, host: str) -> None: ...
 
     def recall(self, name: str, host: str, tags: Mapping[str, str]) -> None: ...
 
@@ -205,7 +205,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         _, pool = self._pool(gossip_pb2.POOL_LAN)
         async for member in _in_turns(request.sought):
             pool.search(member.name, member.address)
-            pool.prefer(member.name, member.tags.get("id", ""))
+            pool.prefer(member.name, member.tags.get("id", ""), member.address)
         async for member in _in_turns(request.failed):
             pool.recall(member.name, member.address, dict(member.tags))
         return gossip_pb2.ReportMissingResponse()

@@ -159,13 +159,27 @@ def test_a_member_moves_also_if_its_machine_still_answers_at_the_old_address(see
     assert not pool.told("server")
 
 
+def test_of_two_copies_a_server_gives_the_name_to_that_at_the_address_in_its_catalog(seed: int) -> None:
+    pool = Pool(seed)
+    pool.agent("original", "web", "1", incarnation=5)
+    pool.run(2)
+    server = pool.processes["server"]
+    for at, machine in (("first", "first"), ("server", "first"), ("original", "original"), ("original", "original")):
+        server.core.prefer("web", "1", pool.address(at).host, pool.now)
+        pool.settle(server)
+        assert pool.is_at(machine, "server")
+    pool.run(60)
+    assert pool.is_at("original", "server")
+    assert not server.changes(MemberChangeKind.FAILED)
+
+
 def test_a_server_gives_the_name_to_the_node_of_its_catalog_if_that_is_alive(seed: int) -> None:
     pool = Pool(seed)
     pool.agent("original", "web", "2", incarnation=5)
     pool.run(2)
     server = pool.processes["server"]
     for node_id, machine in (("1", "first"), ("3", "first"), ("2", "original")):
-        server.core.prefer("web", node_id, pool.now)
+        server.core.prefer("web", node_id, "", pool.now)
         pool.settle(server)
         assert pool.is_at(machine, "server")
     pool.run(60)

@@ -19,7 +19,7 @@ from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.store.store import fold
 from rostra.common.model.catalog import Node
-from rostra.common.model.members import MAX_MISSING, Member
+from rostra.common.model.members import MAX_MISSING, Member, MemberStatus
 from rostra.common.model.topics import NODES
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.time_slices import in_slices
@@ -91,14 +91,17 @@ class MissingNodes:
 
     async def _look(self) -> None:
         members = self._members
-        self._missing = {
-            (node.name, node.id): node async for node in in_slices(self._driver.state.store.nodes.values()) if self._needs_care(node)
-        }
+        missing, sought, failed = {}, [], []
+        async for node in in_slices(self._driver.state.store.nodes.values()):
+            if self._needs_care(node):
+                missing[node.name, node.id] = node
+            elif self._is_listed_elsewhere(node):
+                sought.append(node)
+        self._missing = missing
         now, leadership = asyncio.get_running_loop().time(), self._leadership.current
         self._overdue = self._absences.look(self._missing, now, has_leader=bool(leadership.leader), gossip_for_s=members.current_for_s)
         if leadership.is_leader and await self.due():
             members.compare_all()
-        sought, failed = [], []
         async for key, node in in_slices(self._missing.items()):
             listed = members.named(node.name)
             if key in self._overdue:
@@ -113,6 +116,12 @@ class MissingNodes:
     def _is_listed(self, node: Node, listed: Sequence[Member]) -> bool:
         """Whether gossip knows the node itself. After a restart, a second machine with its name may have reached gossip before it."""
         return node.name in self._members.reaped or any(may_be_its(node, member) for member in listed)
+
+    def _is_listed_elsewhere(self, node: Node) -> bool:
+        """Whether gossip has the node alive at another address. It may have moved, but a server that has just started may also have heard
+        of a copy first."""
+        member = self._members.members.get(node.name)
+        return member is not None and member.address != node.address and member.status is MemberStatus.ALIVE and bool(node.id)
 
     def _some(self, nodes: Sequence[Node]) -> list[Member]:
         """As many as one report takes. They are chosen at random, so that each has its turn."""

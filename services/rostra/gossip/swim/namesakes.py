@@ -109,14 +109,17 @@ class Namesakes:
         self._membership.disown(rival)
         return True
 
-    def prefer(self, name: str, node_id: str, now: float) -> None:
-        """Gives the name to a living claimant with this node ID, if the member that has the name has another one."""
+    def prefer(self, name: str, node_id: str, host: str, now: float) -> None:
+        """Gives the name to a living claimant with this node ID. If the member that has the name has that ID too, one of the two runs on a
+        copy of the other's data folder, and the one at ``host`` gets it."""
         holder = self._membership.nodes.get(name)
-        if holder is None or name == self._membership.local.name or decode_tags(holder.meta).get("id") == node_id:
+        if holder is None or name == self._membership.local.name:
             return
+        has_id = decode_tags(holder.meta).get("id") == node_id
         for rival, claim in self._membership.claims.items():
             watch = self._watches.get(rival)
-            if rival.name == name and watch is not None and watch.lives and decode_tags(claim.meta).get("id") == node_id:
+            is_better = not has_id or rival.address.host == host != holder.address.host
+            if rival.name == name and is_better and watch is not None and watch.lives and decode_tags(claim.meta).get("id") == node_id:
                 self._membership.grant(rival, now)
                 return
 

@@ -194,3 +194,13 @@ async def test_a_node_is_sought_also_if_gossip_has_another_under_its_name(near: 
     await near.until(lambda: "c" in near.role.leader_loop.refused)
     near.gossip.sought.clear()
     await near.until(lambda: near.gossip.sought == {"c"})
+
+
+async def test_a_follower_seeks_a_node_that_gossip_has_at_another_address(near: World) -> None:
+    await dead(near)
+    near.consensus.lead(2, here=False)
+    node = near.role.driver.state.store.nodes.get("c")
+    near.gossip.change(replace(member("c", id=node.id), address="10.9.9.9"))
+    await near.until(lambda: "c" in near.role.members.members)
+    near.gossip.sought.clear()
+    await near.until(lambda: near.gossip.sought == {"c"})
