@@ -34,12 +34,14 @@ class Machines:
         self.ports = Ports.free(f"{BLOCK}.1")
         self.started: list[Node] = []
 
-    def start(self, name: str, number: int, disk: str, services: dict[str, int], *, server: bool = False, version: str = "") -> Node:
+    def start(
+        self, name: str, number: int, disk: str, services: dict[str, int], *, server: bool = False, version: str = "", via: int = 1
+    ) -> Node:
         address, folder = f"{BLOCK}.{number}", self.folder / f"run-{len(self.started)}"
         folder.mkdir()
         flags = [*QUICK, BRISK, *(f'-hcl=service {{ name = "{each}" port = {port} }}' for each, port in services.items())]
-        join = [] if server else ["-retry-interval=1s", f"-retry-join={BLOCK}.1:{self.ports.serf_lan}"]
-        recipe = Recipe(name, address, address, address, self.ports, self.folder / disk, flags, join, server, int(server))
+        join = [] if server and via == 1 else ["-retry-interval=1s", f"-retry-join={BLOCK}.{via}:{self.ports.serf_lan}"]
+        recipe = Recipe(name, address, address, address, self.ports, self.folder / disk, flags, join, server, int(not join))
         node = Node(folder, recipe, recipe.agent())
         if version:
             node.program = previous.program_of(version, folder / "code")
@@ -107,6 +109,22 @@ def test_second_machines_change_nothing_until_the_first_has_left(machines: Machi
 
     first.leave()
     until_only(server, other_case, SECOND)
+
+
+def test_a_server_that_hears_of_a_copy_first_lists_the_original(machines: Machines) -> None:
+    server = machines.start("s1", 1, "s1", {}, server=True)
+    first = machines.start("web1", 2, "first", FIRST)
+    until_only(server, first, FIRST)
+    shutil.copytree(machines.folder / "first", machines.folder / "copy", ignore=shutil.ignore_patterns("*.sock"))
+    copy = machines.start("web1", 4, "copy", SECOND)
+    until_refused(copy)
+    late = machines.start("s2", 3, "s2", {}, server=True, via=4)
+
+    def listed() -> list[str]:
+        return [each["Addr"] for each in late.api.get("/v1/agent/members").json() if each["Name"] == "web1"]
+
+    eventually(lambda: listed() == [first.address], SOON_S, "the new server lists the original")
+    until_only(late, first, FIRST)
 
 
 @pytest.mark.parametrize("release", [previous.last_version, previous.second_version])
