@@ -213,6 +213,13 @@ async def test_a_catalog_whose_streams_break_as_it_is_stopped_stops(near: World)
     near.task = asyncio.create_task(asyncio.sleep(0))
 
 
+async def reached(watch: WatchStream) -> int:
+    """The index of a barrier, after the reports that are on their way."""
+    while not (index := watch.reach(Consistency.DEFAULT)):
+        assert isinstance(await watch.receive(), Contact)
+    return index
+
+
 async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_sent(near: World) -> None:
     near.consensus.knows_at_once = True
     await near.client.register(registration("a"))
@@ -221,11 +228,11 @@ async def test_a_barrier_beside_the_stream_holds_for_who_has_taken_all_that_was_
             await watch.send(Subscribe(7, NODES, 0, ""))
             assert watch.reach(Consistency.DEFAULT) == 0, "the snapshot is still to be sent"
             assert await snapshot(watch) == (1, ["a"])
-            assert watch.reach(Consistency.DEFAULT) == 1
+            assert await reached(watch) == 1
             await near.client.register(registration("b"))
             assert near.role.driver.state.applied_index == 2
             assert watch.reach(Consistency.DEFAULT) == 0, "the delta is on its way"
             assert isinstance(await next_event(watch), Delta)
-            assert watch.reach(Consistency.DEFAULT) == 2
+            assert await reached(watch) == 2
             near.consensus.knows_at_once = False
             assert watch.reach(Consistency.DEFAULT) == 0
