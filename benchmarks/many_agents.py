@@ -36,7 +36,7 @@ from http_agents import Program
 from many_agents_clients import node_name, serve
 from rows import Row
 
-from rostra.common.views.limits import DEFAULT_LIMITS
+from rostra.views.limits import DEFAULT_LIMITS
 from tests.support.consul import Agent
 
 CHANGES_A_SECOND: Final = 50

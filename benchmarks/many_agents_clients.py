@@ -25,6 +25,7 @@ import fleet_data as data
 import grpc
 import uvloop
 
+from rostra.agent.tls.channel import RenewableChannel
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.check_kinds import CheckDefinition
 from rostra.common.model.identity import Identity
@@ -32,15 +33,14 @@ from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.channels import connect
 from rostra.common.telemetry.garbage import disable_full_collections
-from rostra.common.tls.channel import RenewableChannel
-from rostra.common.views.callers import DownPolicy
-from rostra.common.views.hub import Hub
-from rostra.common.views.limited_reader import LimitedReader
-from rostra.common.views.reader import Reading
-from rostra.common.views.upstreams import Upstream
 from rostra.errors import RostraError
 from rostra.local.core import LocalState
 from rostra.local.push import Push
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import Hub
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.reader import Reading
+from rostra.views.upstreams import Upstream
 
 SERVICES: Final = 500
 """The agents share this many services."""

@@ -46,9 +46,9 @@ LONG = (
     "simulation/gossip/test_convergence.py", "simulation/gossip/test_scale.py", "simulation/views",
     "unit/cli/test_lock_phases.py", "unit/client/test_phases.py", "unit/consensus/etcd/test_simulation.py",
     "unit/gateway/server/test_fuzz.py", "unit/gateway/server/test_ways_together.py",
-    "unit/common/views/test_hub_failover.py", "unit/common/views/test_hub_property.py", "unit/consensus/raft/test_driver_cluster.py",
+    "unit/views/test_hub_failover.py", "unit/views/test_hub_property.py", "unit/consensus/raft/test_driver_cluster.py",
     "unit/catalog/store/test_sorted_records.py", "unit/common/role_clients/test_contract.py",
-    "unit/catalog/test_interop.py", "unit/common/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
+    "unit/catalog/test_interop.py", "unit/agent/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
 )  # fmt: skip
 """Folders and files whose tests get the marker ``long``. So does each test marked ``interop``, and each property test (hypothesis).
 A single test that takes over a second has the marker itself."""

@@ -22,13 +22,13 @@ from prometheus_client.core import CounterMetricFamily, Metric
 from prometheus_client.metrics import MetricWrapperBase
 
 import rostra
+from rostra.agent.config.help import default_text
+from rostra.agent.config.key import Key, Support
+from rostra.agent.config.keys import DEFINITION_FIELDS, GROUPS
 from rostra.agent.node.metrics import UP, UP_MEANS
 from rostra.cli.described import CommandText, FlagText, commands
 from rostra.cli.exits import EXIT_CODES
 from rostra.cli.main import CLIENTS, SERVERS, TOOLS
-from rostra.common.config.help import default_text
-from rostra.common.config.key import Key, Support
-from rostra.common.config.keys import DEFINITION_FIELDS, GROUPS
 from rostra.common.rpc.who_may_call import Listener, offered
 from rostra.common.telemetry.consul_names import GROUPS as METRIC_GROUPS
 from rostra.common.telemetry.consul_names import PREFIX, prometheus_name

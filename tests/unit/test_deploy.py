@@ -22,8 +22,8 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-from rostra.common.config import load
-from rostra.common.config.values import ALL_ROLES
+from rostra.agent.config import load
+from rostra.agent.config.values import ALL_ROLES
 from rostra.errors import ConfigError
 from rostra.version import VERSION
 

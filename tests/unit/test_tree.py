@@ -19,14 +19,14 @@ ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 MAX_MODULES = 25
 """In one folder of a service or of the gateway."""
 CORES = {
-    "common": "access/* filters/* backup/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates "
-    "views/barriers views/near_leader views/publisher views/rebalance views/session views/view",
+    "common": "access/* filters/* backup/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates",
+    "views": "barriers near_leader rebalance view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "
     " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
-    "console/impact console/locks console/overview console/rows console/window driver/watched_keys "
+    "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
     "serving/command_rights sessions/timers",
     "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
@@ -132,7 +132,7 @@ def test_every_package_says_what_it_is_for_and_that_it_is_typed() -> None:
             assert (package / "py.typed").exists(), f"{named(package)} has no py.typed"
 
 
-MAPPED = (*ROLES, "xds", "agent", "client", "common/views", "common/rpc", "common/model", "common/access")
+MAPPED = (*ROLES, "xds", "agent", "client", "views", "common/rpc", "common/model", "common/access")
 
 
 @pytest.mark.parametrize("folder", [*(each for each in folders(*MAPPED) if each.name != "checks"), folder_of("common")], ids=named)
@@ -191,7 +191,7 @@ def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str,
 def test_nobody_goes_past_the_connector() -> None:
     """``rostra.common.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
     bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels.PlainConnector", "rostra.common.rpc.channels"}
-    assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/common/tls/connector.py"]
+    assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/agent/tls/connector.py"]
 
 
 def test_commands_print_only_through_the_module_that_escapes_control_characters() -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from rostra.common.access.levels import Level, Resource
-from rostra.common.views.callers import Callers
-from rostra.common.views.limited_reader import LimitedReader
-from rostra.common.views.reader import Reader
+from rostra.views.callers import Callers
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.reader import Reader
 
 
 class Access:

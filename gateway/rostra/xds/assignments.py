@@ -18,8 +18,8 @@ from typing import Final, NamedTuple, Protocol, TypeAlias
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.time_slices import in_slices
-from rostra.common.views.reader import Reader, Reading
 from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
+from rostra.views.reader import Reader, Reading
 from rostra.xds import metrics
 from rostra.xds.endpoints import Assignment, any_instance, assign, passing_instance
 from rostra.xds.names import Names

@@ -1,6 +1,8 @@
 """The agent process: selects, builds and connects the roles, runs them, and leaves the cluster.
 
 ``main``         reads the configuration, runs the process, returns the exit code; with ``banner``, the text at start
+``config``       the settings of the process; a role gets settings of its own
+``tls``          certificates for channels and listeners
 ``signals``      handlers of SIGINT, SIGTERM, SIGHUP and SIGUSR1
 ``file_watch``   reloads when a file changes
 ``syslog``       sends the log to syslog

@@ -14,22 +14,22 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.rates import Rates
 
 if TYPE_CHECKING:  # a process without views does not import them
+    from rostra.agent.config import Settings
     from rostra.agent.control import Control
     from rostra.agent.folder import DataFolder
     from rostra.agent.process import Role
+    from rostra.agent.tls.lifetimes import Lifetime
     from rostra.agent.tokens import AgentTokens
     from rostra.agent.upstream.datacenters import DatacenterViews
     from rostra.agent.upstream.members import ServersByGossip
     from rostra.agent.wiring import Wiring
-    from rostra.common.config import Settings
     from rostra.common.model.consensus import NearLog
     from rostra.common.model.identity import Identity
     from rostra.common.model.key_answers import NearKeys
-    from rostra.common.tls.lifetimes import Lifetime
-    from rostra.common.views.hub import Hub
-    from rostra.common.views.reader import CatalogWriter, NearTopics
-    from rostra.common.views.servers import Servers
     from rostra.consensus.service.engine import Engine
+    from rostra.views.hub import Hub
+    from rostra.views.reader import CatalogWriter, NearTopics
+    from rostra.views.servers import Servers
 
 
 class SecretFiles(Protocol):

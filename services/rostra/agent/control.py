@@ -11,14 +11,14 @@ import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from typing import Final, Protocol
 
+from rostra.agent.config import Settings
+from rostra.agent.config.settings import AclTokens
 from rostra.agent.departure import Consensus, hand_over, try_to_leave_raft
 from rostra.agent.host import host_facts
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import LAST_ANSWER_S
 from rostra.agent.process import Role
 from rostra.common.access.operations import GossipOperation
-from rostra.common.config import Settings
-from rostra.common.config.settings import AclTokens
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.errors import RostraError

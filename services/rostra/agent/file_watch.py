@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from rostra.common.config.settings import Settings
+from rostra.agent.config.settings import Settings
 
 LOOK_S: Final = 1.0
 

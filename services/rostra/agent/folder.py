@@ -18,8 +18,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from rostra.agent.config.roles import WITHOUT_DOOR
 from rostra.agent.shared_ports import SharedPorts
-from rostra.common.config.roles import WITHOUT_DOOR
 from rostra.common.durable import make_folder, replace_file
 from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.locks import Taken, lock_file

@@ -23,6 +23,12 @@ import uvloop
 from msgspec.structs import replace
 
 from rostra.agent.banner import banner
+from rostra.agent.config import Loaded, Settings, load
+from rostra.agent.config.effective import described
+from rostra.agent.config.flags import asks_for_help
+from rostra.agent.config.load import source_files
+from rostra.agent.config.reload import changes
+from rostra.agent.config.settings import AclTokens
 from rostra.agent.file_watch import FileWatch, Stamps, certificate_files, stamps_of
 from rostra.agent.folder import DataFolder
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
@@ -30,12 +36,6 @@ from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
 from rostra.agent.workers import end_with_parent
 from rostra.common.access.modes import enforces
-from rostra.common.config import Loaded, Settings, load
-from rostra.common.config.effective import described
-from rostra.common.config.flags import asks_for_help
-from rostra.common.config.load import source_files
-from rostra.common.config.reload import changes
-from rostra.common.config.settings import AclTokens
 from rostra.common.model.identity import Identity
 from rostra.common.process_limits import set_agent_limits, shared_opener
 from rostra.common.role_clients.gossip import GossipClient, GossipStatus
@@ -58,7 +58,7 @@ LOCAL_KEYS: Final = frozenset({"service", "services", "check", "checks", "discar
 def main(argv: Sequence[str], role: str | None) -> int:
     """Runs the process until a signal, ``rostra leave`` or a failure ends it. Returns the exit code."""
     if asks_for_help(argv):
-        from rostra.common.config.help import help_text
+        from rostra.agent.config.help import help_text
 
         print(help_text(role))
         return EXIT_OK
@@ -149,11 +149,11 @@ class _Agent:
         from rostra.agent.assembly import Assembly
         from rostra.agent.compose.composition import compose
         from rostra.agent.control import Control
+        from rostra.agent.tls.certificates import ProcessCertificates
+        from rostra.agent.tls.credentials import restrict_grpc
+        from rostra.agent.tls.expiry_watch import ExpiryWatch
         from rostra.agent.wiring import Wiring
         from rostra.common.role_clients.consensus import ConsensusClient
-        from rostra.common.tls.certificates import ProcessCertificates
-        from rostra.common.tls.credentials import restrict_grpc
-        from rostra.common.tls.expiry_watch import ExpiryWatch
 
         settings = self._loaded.settings
         restrict_grpc(settings.tls)

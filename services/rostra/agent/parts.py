@@ -9,7 +9,7 @@ from rostra.errors import RostraError
 
 if TYPE_CHECKING:
     from rostra.agent.upstream.members import ServersByGossip
-    from rostra.common.views.hub import Hub
+    from rostra.views.hub import Hub
 
 
 class ViewsPart:

@@ -8,7 +8,7 @@ import socket
 from logging.handlers import SysLogHandler
 from typing import Final
 
-from rostra.common.config.settings import Logs
+from rostra.agent.config.settings import Logs
 from rostra.common.telemetry.logs import LEVELS, JsonFormatter, TextFormatter
 
 log = logging.getLogger("rostra.agent")

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.config.settings import Acl, AclTokens
+from rostra.agent.config.settings import Acl, AclTokens
 from rostra.common.durable import replace_file
 from rostra.common.model.secret import SECRET, is_secret
 from rostra.errors import BadRequest, NotFound, RostraError

@@ -8,14 +8,14 @@ from typing import cast
 
 from grpc import aio
 
-from rostra.common.config import Settings
-from rostra.common.config.roles import SERVER_ROLES
+from rostra.agent.config import Settings
+from rostra.agent.config.roles import SERVER_ROLES
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.connector import CertificateNames, SecureConnector
 from rostra.common.role_clients.held import HeldChannel
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.tls.certificates import ProcessCertificates
-from rostra.common.tls.connector import CertificateNames, SecureConnector
-from rostra.common.views.upstreams import FixedUpstreams, Upstream, Upstreams
+from rostra.views.upstreams import FixedUpstreams, Upstream, Upstreams
 
 
 class Wiring:

@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from rostra.common.config.key import VARIABLE_PREFIX
+from rostra.agent.config.key import VARIABLE_PREFIX
 from rostra.common.listening import UNIX
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.back_off import BackOff

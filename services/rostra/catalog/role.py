@@ -62,11 +62,10 @@ from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.role_clients.messages import ASKED_CONTACT_S, REPORT_S
 from rostra.common.rpc.caller import SENDER
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.views.reader import CatalogWriter
-from rostra.common.views.silence import ASKED_CONTACT_S, REPORT_S
 from rostra.errors import NotReady, NotServed
 from rostra.v1.acl_pb2_grpc import add_AclServiceServicer_to_server
 from rostra.v1.acl_replication_pb2_grpc import add_AclReplicationServiceServicer_to_server
@@ -79,6 +78,7 @@ from rostra.v1.queries_pb2_grpc import add_QueryServiceServicer_to_server
 from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
+from rostra.views.reader import CatalogWriter
 
 log = logging.getLogger("rostra.catalog")
 

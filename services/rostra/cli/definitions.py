@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from rostra.agent.config.definitions import read_definitions
+from rostra.agent.config.files import READERS
+from rostra.agent.config.keys import SETTINGS
+from rostra.agent.config.raw_values import Diagnostics
 from rostra.cli.output import complain, reason_of
-from rostra.common.config.definitions import read_definitions
-from rostra.common.config.files import READERS
-from rostra.common.config.keys import SETTINGS
-from rostra.common.config.raw_values import Diagnostics
 from rostra.common.document import SyntaxProblem, read_hcl, read_json
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, ConfigError

@@ -11,11 +11,8 @@ Packages, each of which imports only those above it:
 ``programs``        programs that an agent runs
 ``watches``         what a watch asks for, and what its handler gets
 ``admission``       the text of an invitation, and the files of an admitted node
-``config``          the settings. Only the programs import it: a service gets settings of its own
 ``role_clients``    a client for each contract in ``rostra.v1``
 ``telemetry``       logs and metrics
-``tls``             certificates for channels and doors
-``views``           copies of catalog topics in each process, kept up to date
 
 Single modules:
 

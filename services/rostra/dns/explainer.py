@@ -13,12 +13,12 @@ from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind, instance_key
 from rostra.common.rpc.time_slices import in_slices
-from rostra.common.views.reader import Reader
-from rostra.common.views.view import View
 from rostra.dns.core.explanations import HIDDEN, NO_NAME, Explanation, count_answered, explain, is_askable
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.responder import Responder, render
 from rostra.errors import Busy, NoPath, PermissionDenied, Timeout, Unavailable
+from rostra.views.reader import Reader
+from rostra.views.view import View
 
 InstanceName: TypeAlias = tuple[str, str]
 """Node name and service ID."""

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from rostra.common.model.consistency import Contact
-from rostra.common.views.reader import Reader
 from rostra.dns.core.settings import TEN_YEARS_S, DnsSettings
+from rostra.views.reader import Reader
 
 EPOCH_S: Final = 1.0
 """Longest time that an epoch lasts. After it the cached responses read their views again, which marks these views as in use, and the

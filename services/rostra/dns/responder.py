@@ -12,8 +12,6 @@ from typing import Final, TypeAlias
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic
 from rostra.common.rpc.time_slices import in_slices
-from rostra.common.views.reader import Reader
-from rostra.common.views.view import View
 from rostra.dns import metrics, question_log
 from rostra.dns.core.answer import ErrorCode, ExtendedError
 from rostra.dns.core.choices import Distance
@@ -26,6 +24,8 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
 from rostra.dns.recursion import Recursion
 from rostra.errors import Busy, NotReady, RostraError
+from rostra.views.reader import Reader
+from rostra.views.view import View
 
 REPORT_INTERVAL_S: Final = 60.0
 MAX_ROUNDS: Final = 32

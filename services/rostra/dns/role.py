@@ -12,7 +12,6 @@ from msgspec.structs import replace
 
 from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.model.addresses import host_port
-from rostra.common.views.reader import Reader
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import SERVERS
@@ -24,6 +23,7 @@ from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.dns.servicer import DnsServicer
 from rostra.errors import RostraError
+from rostra.views.reader import Reader
 
 _RETRY_S: Final = 0.5
 

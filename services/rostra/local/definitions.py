@@ -1,4 +1,4 @@
-"""Converts services and checks from configuration files. ``rostra.common.config`` passes them as dictionaries with Consul's snake_case
+"""Converts services and checks from configuration files. ``rostra.agent.config`` passes them as dictionaries with Consul's snake_case
 keys."""
 
 from __future__ import annotations

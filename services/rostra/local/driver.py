@@ -16,7 +16,6 @@ from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Check, HealthStatus, Service
 from rostra.common.model.topics import SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
-from rostra.common.views.reader import Reader, Writer
 from rostra.errors import NotFound, RostraError
 from rostra.local.changes import Change, Changes
 from rostra.local.checks.outcome import Outcome
@@ -28,6 +27,7 @@ from rostra.local.rules import is_script
 from rostra.local.runs import CheckRuns
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
+from rostra.views.reader import Reader, Writer
 
 log = logging.getLogger("rostra.local")
 

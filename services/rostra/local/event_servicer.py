@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from rostra.common.model.proto import event_to_proto
-from rostra.common.views.callers import Callers, present_caller
 from rostra.local.events import EventLog
 from rostra.local.guard import Guard
 from rostra.v1 import event_pb2, event_pb2_grpc
+from rostra.views.callers import Callers, present_caller
 
 
 class EventServicer(event_pb2_grpc.EventServiceServicer):

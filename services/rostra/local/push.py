@@ -20,9 +20,6 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NO_NAME, NODE_ENTRY_KEY, Topic, TopicKind
 from rostra.common.rpc.caller import IS_SYNC, acting_for
 from rostra.common.tracing.steps import STEP
-from rostra.common.views.attention import IS_BACKGROUND
-from rostra.common.views.reader import Reader, Reading, Writer
-from rostra.common.views.view import View
 from rostra.errors import BadRequest, Busy, Conflict, PermissionDenied, RostraError, Timeout, Unavailable
 from rostra.local.anti_entropy import AntiEntropy, Step
 from rostra.local.callers import Callers
@@ -30,6 +27,9 @@ from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
 from rostra.local.spellings import catalog_key
+from rostra.views.attention import IS_BACKGROUND
+from rostra.views.reader import Reader, Reading, Writer
+from rostra.views.view import View
 
 log = logging.getLogger("rostra.local")
 

@@ -14,8 +14,6 @@ from msgspec.structs import replace
 from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Node, Service
 from rostra.common.role_clients.maintenance import MaintenanceClient
-from rostra.common.views.callers import Callers
-from rostra.common.views.reader import Reader, Writer
 from rostra.errors import BadRequest, RostraError
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
 from rostra.local.credentials import OwnTokens
@@ -28,6 +26,8 @@ from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
+from rostra.views.callers import Callers
+from rostra.views.reader import Reader, Writer
 
 
 class LocalSettings(Struct, frozen=True):

@@ -17,12 +17,12 @@ from rostra.common.model.catalog import Check, CheckDefinition
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
-from rostra.common.views.reader import Reader, Reading
 from rostra.errors import RostraError
 from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
+from rostra.views.reader import Reader, Reading
 
 log = logging.getLogger("rostra.local")
 

@@ -18,7 +18,6 @@ from rostra.common.model.secret import SECRET, is_secret
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.pages import first_page
 from rostra.common.telemetry.logs import LEVELS
-from rostra.common.views.callers import Callers, present_caller
 from rostra.errors import BadRequest, NotFound, PermissionDenied
 from rostra.local.core import LocalState
 from rostra.local.credentials import OwnTokens
@@ -26,6 +25,7 @@ from rostra.local.driver import LocalDriver
 from rostra.local.guard import OPEN, Guard
 from rostra.local.rules import SCRIPTS_OFF, is_script, name_checks, refuse_reserved_ids
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, common_pb2
+from rostra.views.callers import Callers, present_caller
 
 MAX_WAIT_S: Final = 3600.0
 

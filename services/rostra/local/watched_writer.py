@@ -8,9 +8,9 @@ from typing import Final
 
 from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.views.callers import Callers
-from rostra.common.views.reader import Writer
 from rostra.errors import PermissionDenied, RostraError
+from rostra.views.callers import Callers
+from rostra.views.reader import Writer
 
 MAX_WATCHED: Final = 64
 """Most tokens that are watched. It is far below the number of tokens that the process knows: otherwise each refusal could make it forget

@@ -112,7 +112,7 @@ class _Datagrams:
 def install_network() -> None:
     """Puts the network between agents into place. gRPC opens its connections itself, so each of them leads through a relay in this process,
     on the address of its target."""
-    from rostra.common.tls import connector
+    from rostra.agent.tls import connector
 
     connect = vars(connector)["connect"]
 

@@ -58,7 +58,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
         import_module(f"rostra.{module}")
     for codec in ("ascii", "idna"):
         "a".encode(codec)
-    import_module("rostra.common.config").load(["-dev"], {})
+    import_module("rostra.agent.config").load(["-dev"], {})
     more()
     gc.collect()
     gc.freeze()  # what a collection does not touch stays shared

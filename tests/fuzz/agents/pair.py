@@ -22,7 +22,7 @@ from tests.support.waiting import NOT_YET, Stopwatch, eventually
 from ...process.harness.http import PLAIN
 from ...process.harness.program import this_rostra
 from ...process.harness.running import Running
-from ...unit.common.tls.pki import Pki
+from ...unit.agent.tls.pki import Pki
 from .answering import HOST, hostile
 from .message import CLIENT_ID, CLUSTER_ID, SERVER_ID, STORE_ID, Message
 

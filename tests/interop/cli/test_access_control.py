@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
+from rostra.agent.tls.authority import make_authority
+from rostra.agent.tls.material import utc_now
 from rostra.cli.main import COMMANDS
-from rostra.common.tls.authority import make_authority
-from rostra.common.tls.material import utc_now
 from tests.support.consul import knows_token, running_consul
 
 from .conftest import DEV, NODE, Run

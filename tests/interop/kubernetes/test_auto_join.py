@@ -18,9 +18,9 @@ import httpx
 import pytest
 import yaml
 
+from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.common.client_tls import client_context
 from rostra.common.programs.look_ups import read_look_up
-from rostra.common.tls.authority import make_authority, make_certificate
 from rostra.errors import Unavailable
 from rostra.gossip.auto_join import k8s, kubeconfig
 from rostra.gossip.auto_join.finder import Finder

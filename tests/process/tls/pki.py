@@ -6,8 +6,8 @@ import shutil
 from datetime import timedelta
 from pathlib import Path
 
-from rostra.common.tls.authority import KeyPair, make_certificate
-from rostra.common.tls.material import utc_now
+from rostra.agent.tls.authority import KeyPair, make_certificate
+from rostra.agent.tls.material import utc_now
 
 from ..harness.program import prepared_rostra
 

@@ -16,7 +16,7 @@ import pytest
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc
 from tests.support.ports import free_port
 from tests.support.waiting import eventually
-from tests.unit.common.tls.pki import for_servers_only
+from tests.unit.agent.tls.pki import for_servers_only
 
 from ..conftest import Start
 from ..consensus.servers import Servers

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from rostra.catalog.driver import publisher
 from rostra.common.model import history
-from rostra.common.views import publisher
 
 from .world import TOPICS, World
 

@@ -18,9 +18,11 @@ from typing import Any, Final
 
 from rostra.catalog.core.snapshot import Loader, Saver
 from rostra.catalog.core.state import CatalogState
+from rostra.catalog.driver import publisher
 from rostra.catalog.driver.publications import Publications
 from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.topic_types import topic_entries
+from rostra.catalog.streams.watch_stream import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchState
 from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency
@@ -30,14 +32,12 @@ from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.model.topics import NODES, SERVICES, SESSIONS_TOPIC, Topic, TopicKind, key_topic, keys_topic
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, Delta, Resumed, SnapshotPart, Subscribe, Unsubscribe
-from rostra.common.views import publisher
-from rostra.common.views.barriers import Barrier, Barriers
-from rostra.common.views.session import SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
-from rostra.common.views.subscriptions.subscription import Pins, TopicSubscription
-from rostra.common.views.subscriptions.table import Subscriptions
-from rostra.common.views.view import View
 from rostra.errors import Busy, NoLeader, Resync
 from rostra.v1 import catalog_stream_pb2
+from rostra.views.barriers import Barrier, Barriers
+from rostra.views.subscriptions.subscription import Pins, TopicSubscription
+from rostra.views.subscriptions.table import Subscriptions
+from rostra.views.view import View
 
 CLUSTER: Final = "6f1e8b9c-0000-4000-8000-000000000001"
 SERVICE_NAMES: Final = ("a", "b", "c", "d")
@@ -243,7 +243,7 @@ class Stream:
         self.hub, self.catalog, self.world = hub, catalog, hub.world
         self.is_broken = self._is_woken = False
         self._sent_at = self._answered_at = 0.0
-        self._session = WatchSession(self._wake)
+        self._session = WatchState(self._wake)
         catalog.streams.append(self)
         self.relation = catalog.state.relation(hub.subscriptions.history.place)
         self._place = hub.subscriptions.history.place if self.relation is Relation.AHEAD else catalog.state.place
@@ -316,7 +316,7 @@ class Read:
 
 
 class Hub:
-    """A process that reads: as ``rostra.common.views.watch_driver`` puts the cores together, without its clock and its streams."""
+    """A process that reads: as ``rostra.views.watch_driver`` puts the cores together, without its clock and its streams."""
 
     def __init__(self, world: World) -> None:
         self.world = world

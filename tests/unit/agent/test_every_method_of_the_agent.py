@@ -19,11 +19,11 @@ from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.who_may_call import Listener, offered
-from rostra.common.views.reader import Reading
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.explainer import Readers
 from rostra.dns.role import DnsRole
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, dns_pb2, dns_pb2_grpc, event_pb2, event_pb2_grpc, gossip_pb2, gossip_pb2_grpc
+from rostra.views.reader import Reading
 from tests.unit.agent.small_gossip_servicer import SmallGossip
 from tests.unit.dns.support import Catalog, make_instance
 from tests.unit.local.guarded_node import Node, guarded_node

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from rostra.agent.config.load import source_files
 from rostra.agent.file_watch import FileWatch, Stamps, stamps_of
-from rostra.common.config.load import source_files
 from tests.support.virtual_time import in_virtual_time
 
 

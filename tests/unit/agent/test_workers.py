@@ -6,9 +6,9 @@ import json
 import random
 from pathlib import Path
 
+from rostra.agent.config import load
+from rostra.agent.config.effective import as_json
 from rostra.agent.workers import DnsWorkers
-from rostra.common.config import load
-from rostra.common.config.effective import as_json
 from rostra.common.model.identity import Identity
 
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from rostra.common.views.callers import UNREACHABLE
+from rostra.views.callers import UNREACHABLE
 
 from .conftest import FakeAgent, Rostra
 

@@ -15,11 +15,11 @@ import httpx
 import pytest
 import uvloop
 
+from rostra.agent.tls.authority import make_authority, make_certificate
+from rostra.agent.tls.material import utc_now
 from rostra.client import BadSetting, Client, Forbidden, NotFound, NotReachable, sync
 from rostra.client.calling import service_in
 from rostra.client.httpx import AsyncTransport, Transport
-from rostra.common.tls.authority import make_authority, make_certificate
-from rostra.common.tls.material import utc_now
 from tests.support.waiting import until
 
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent

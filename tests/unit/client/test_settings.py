@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from rostra.agent.tls.authority import make_authority, make_certificate
+from rostra.agent.tls.material import utc_now
 from rostra.client import BadSetting, Client, NotReachable
 from rostra.client.settings import Settings
-from rostra.common.tls.authority import make_authority, make_certificate
-from rostra.common.tls.material import utc_now
 
 from .small_agent import SmallAgent, answer, small_agent
 

@@ -12,9 +12,9 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import NameOID
 
+from rostra.agent.tls.contexts import show
+from rostra.agent.tls.material import Material, utc_now
 from rostra.common.client_tls import VERIFY_FLAGS, client_context
-from rostra.common.tls.contexts import show
-from rostra.common.tls.material import Material, utc_now
 
 
 def plain_authority() -> Material:

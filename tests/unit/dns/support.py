@@ -13,13 +13,13 @@ import dns.rrset
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceAddress, ServiceInstance, ServiceSummary, Weights
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import NODE_ENTRY_KEY, NODES, SERVICES, Entry, Topic, TopicKind, instance_key, node_key
-from rostra.common.views.reader import Reading
-from rostra.common.views.view import View
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import MissingView
 from rostra.dns.core.wire import Transport
 from rostra.errors import NoLeader, NotReady
+from rostra.views.reader import Reading
+from rostra.views.view import View
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
 

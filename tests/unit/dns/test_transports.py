@@ -25,12 +25,12 @@ from cryptography.x509.oid import NameOID
 
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import TopicKind
-from rostra.common.views.view import View
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.driver import bind_both
 from rostra.dns.role import DnsRole
 from rostra.dns.stream import MAX_WAITING
 from rostra.errors import RostraError
+from rostra.views.view import View
 
 from .conftest import HOST, Running
 from .support import CRITICAL, PASSING, Catalog, lines, make_instance

@@ -32,10 +32,10 @@ from rostra.common.role_clients.consensus import Configuration, RaftMember
 from rostra.common.role_clients.dns import DnsAnswer
 from rostra.common.role_clients.gossip import GossipStatus, KeyAction, KeyChange, KeyList, PoolStatus
 from rostra.common.role_clients.snapshot import SavedSnapshot
-from rostra.common.views.barriers import Barrier
-from rostra.common.views.reader import Outcome, Reading
-from rostra.common.views.view import View
 from rostra.errors import BadRequest, Conflict, NoLeader, NoPath, NotFound, RostraError
+from rostra.views.barriers import Barrier
+from rostra.views.reader import Outcome, Reading
+from rostra.views.view import View
 
 NODE_ID = "5a1c0d52-91d4-4c0f-9d0e-0d9b1a4a2f11"
 

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from rostra.common.config import load
-from rostra.common.config.effective import as_json, as_text
+from rostra.agent.config import load
+from rostra.agent.config.effective import as_json, as_text
 from rostra.common.programs.look_ups import LookUp, read_look_up
 from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.auto_join import finder

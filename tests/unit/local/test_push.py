@@ -15,11 +15,11 @@ from rostra.common.model.catalog import Deregistration, HealthStatus, Node, Regi
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import NODE_ENTRY_KEY, Entry, Topic, Value
-from rostra.common.views.reader import Reader, Writer
 from rostra.errors import BadRequest, NoLeader, RostraError, UnknownOutcome
 from rostra.local import push
 from rostra.local.core import LocalState
 from rostra.local.push import Push, full_sync_interval_s
+from rostra.views.reader import Reader, Writer
 from tests.support.waiting import until
 
 from .small_catalog import SmallCatalog

@@ -14,12 +14,12 @@ import pytest
 from rostra.common.model.catalog import Check, CheckDefinition, HealthStatus, Node, Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, Value
-from rostra.common.views.reader import Reader
 from rostra.errors import NotReady
 from rostra.local import runs
 from rostra.local.checks import kinds
 from rostra.local.checks.outcome import Outcome, passing
 from rostra.local.runs import CheckRuns
+from rostra.views.reader import Reader
 
 
 class Runner:

@@ -7,10 +7,10 @@ import pytest
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import acting_for
-from rostra.common.views.callers import MAX_TOKENS
 from rostra.errors import PermissionDenied
 from rostra.local.watched_writer import WatchedWriter
-from tests.unit.common.views.known_tokens import callers_of
+from rostra.views.callers import MAX_TOKENS
+from tests.unit.views.known_tokens import callers_of
 
 RULES = {"web": 'service "web" { policy = "read" }'}
 

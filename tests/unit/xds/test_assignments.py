@@ -10,10 +10,10 @@ import pytest
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Entry, Topic, TopicKind
-from rostra.common.views.reader import Reading
-from rostra.common.views.view import View
 from rostra.envoy.v3.discovery_pb2 import ClusterLoadAssignment
 from rostra.errors import Busy, NoLeader, PermissionDenied
+from rostra.views.reader import Reading
+from rostra.views.view import View
 from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key
 from rostra.xds.names import Names
 from rostra.xds.session import Endpoints

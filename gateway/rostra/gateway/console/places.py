@@ -15,7 +15,6 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.topics import NODES
 from rostra.common.rpc.time_slices import begin_request, in_slices
-from rostra.common.views.reader import Reader
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.subject import Context, Subject
@@ -25,6 +24,7 @@ from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import Request
+from rostra.views.reader import Reader
 
 ZONE_KEYS: Final = ("zone", "availability_zone", "region")
 """Metadata that names the place of a node; the first that a node has counts."""

@@ -17,7 +17,6 @@ from rostra.common.model.processes import NodeProcess
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
-from rostra.common.views.callers import EVERYBODY, UNREACHABLE, Callers
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
@@ -29,6 +28,7 @@ from rostra.gateway.console.situation import ANSWER_S, Situation, visible
 from rostra.gateway.console.troubles import Sight, of_troubles
 from rostra.gateway.console.verdicts import OwnToken, State, Verdict
 from rostra.gateway.http.request import Request
+from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
 
 VERDICT_S: Final = 2 * ANSWER_S + 1
 """For one verdict. That of the servers waits for gossip, and then for the leader."""

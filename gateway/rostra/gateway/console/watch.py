@@ -17,12 +17,12 @@ from weakref import WeakValueDictionary
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog import ReadOptions
-from rostra.common.views.callers import Rights
 from rostra.errors import Busy, PermissionDenied, RostraError
 from rostra.gateway import metrics
 from rostra.gateway.console.differences import ROW_KEYS, difference, differs
 from rostra.gateway.console.events import COMMENT, Event, json_event
 from rostra.gateway.console.messages import Fields
+from rostra.views.callers import Rights
 
 log = logging.getLogger("rostra.gateway.http")
 

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 
 from rostra.common.durations import parse_duration
 from rostra.common.model.consistency import Consistency
-from rostra.common.views.callers import EVERYBODY, Rights
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.http.heads import BAD_ESCAPE
+from rostra.views.callers import EVERYBODY, Rights
 
 MAX_INDEX: Final = 2**64 - 1
 _TRUE: Final = frozenset({"1", "t", "T", "TRUE", "true", "True"})

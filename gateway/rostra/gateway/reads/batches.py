@@ -12,9 +12,9 @@ from collections.abc import Callable
 from typing import Protocol
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.views.barriers import Barrier
-from rostra.common.views.reader import BarrierReader
 from rostra.gateway.reads.read import Read
+from rostra.views.barriers import Barrier
+from rostra.views.reader import BarrierReader
 
 
 class Waiting(Protocol):

@@ -11,8 +11,8 @@ from typing import NamedTuple, TypeAlias
 from msgspec import Struct
 
 from rostra.common.model.topics import Topic, Value
-from rostra.common.views.view import View
 from rostra.gateway.http.answer import Answer, Header
+from rostra.views.view import View
 
 Views: TypeAlias = Sequence[View]
 Record: TypeAlias = Value

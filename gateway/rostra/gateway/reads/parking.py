@@ -12,12 +12,12 @@ from typing import Final
 
 from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.time_slices import TimeSlice
-from rostra.common.views.reader import Reading
 from rostra.errors import Busy, RostraError
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.reads.resultsets import ResultSet
 from rostra.gateway.reads.slices import is_quick
+from rostra.views.reader import Reading
 
 LOOK_AGAIN_S: Final = 600.0
 """Interval at which the watch of an answer is renewed. Nothing depends on it."""

@@ -19,10 +19,6 @@ from typing import Final, TypeAlias
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.nearness import distances_from
-from rostra.common.views.barriers import Barrier
-from rostra.common.views.callers import EVERYBODY, Rights
-from rostra.common.views.reader import BarrierReader, Reading
-from rostra.common.views.view import View
 from rostra.errors import Busy, RostraError
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import FILTERED, Answer, Header, encode, error_answer, json_answer
@@ -34,6 +30,10 @@ from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
 from rostra.gateway.reads.slices import Slices, is_quick
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.barriers import Barrier
+from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.reader import BarrierReader, Reading
+from rostra.views.view import View
 
 JITTER_FRACTION: Final = 1 / 16
 """Largest random extension of a blocking query, as a fraction of its time, so that queries that began together end at different times."""

@@ -22,8 +22,8 @@ from operator import attrgetter
 from typing import Final, TypeAlias
 
 from rostra.common.model.consistency import Contact
-from rostra.common.views.view import View
 from rostra.gateway.http.encoding import indent_json
+from rostra.views.view import View
 
 MAX_RESULT_SETS: Final = 4096
 """Result sets kept. The least recently used one is forgotten first. If its read comes again, it starts at the index of its views."""

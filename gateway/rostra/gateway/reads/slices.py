@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.rpc.time_slices import begin_request, in_slices, may_begin_request
-from rostra.common.views.view import View
 from rostra.gateway.reads.lookup import Row
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import versions_of
+from rostra.views.view import View
 
 LARGE: Final = 500
 """Largest number of entries that are filtered or rendered without a break: some milliseconds at most."""

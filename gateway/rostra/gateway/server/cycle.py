@@ -17,7 +17,6 @@ from rostra.common.model.changes import Command
 from rostra.common.rpc.time_slices import may_begin_request
 from rostra.common.tracing.steps import NO_STEP, SPANS, STEP, Step
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept
-from rostra.common.views.reader import Outcome
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.request import Request
@@ -26,6 +25,7 @@ from rostra.gateway.server.reply import ClientGone, Connection, Reply
 from rostra.gateway.server.request_log import StartedRequest
 from rostra.gateway.server.router import Head
 from rostra.gateway.server.view_reads import ViewRead
+from rostra.views.reader import Outcome
 
 STREAM_BUFFER_BYTES: Final = 256 * 1024
 """Buffered bytes of a streamed body at which reading from the client pauses."""

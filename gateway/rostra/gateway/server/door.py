@@ -10,8 +10,6 @@ from typing import Any, Final, Protocol
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
-from rostra.common.views.barriers import Barrier
-from rostra.common.views.reader import BatchWriter
 from rostra.gateway import metrics
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
@@ -29,6 +27,8 @@ from rostra.gateway.server.request_log import RequestLog
 from rostra.gateway.server.router import Router
 from rostra.gateway.server.rules import Rules
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.barriers import Barrier
+from rostra.views.reader import BatchWriter
 
 SWEEP_S: Final = 1.0
 SWEEP_AT_ONCE: Final = 1000

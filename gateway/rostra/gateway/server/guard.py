@@ -11,13 +11,13 @@ from typing import Final, TypeVar
 from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
 from rostra.common.rpc.caller import CLIENT, TOKEN
-from rostra.common.views.callers import EVERYBODY, Callers, Rights
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
 from rostra.gateway.api.base.rights import On, Right
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.request_token import request_token
+from rostra.views.callers import EVERYBODY, Callers, Rights
 
 T = TypeVar("T")
 

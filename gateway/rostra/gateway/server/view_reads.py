@@ -7,15 +7,15 @@ from collections.abc import Callable
 from functools import partial
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.views.barriers import Barrier
-from rostra.common.views.callers import EVERYBODY, Rights
-from rostra.common.views.reader import Reading
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.http.answer import KEEPS
 from rostra.gateway.reads.parking import Parked
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
 from rostra.gateway.server.reply import Reply
+from rostra.views.barriers import Barrier
+from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.reader import Reading
 
 
 class ViewRead:

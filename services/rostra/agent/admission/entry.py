@@ -19,22 +19,22 @@ from typing import Final
 
 from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys, new_authority
+from rostra.agent.config import Loaded, Settings
+from rostra.agent.config.machine import is_unspecified
 from rostra.agent.folder import DataFolder
+from rostra.agent.tls.authority import KeyPair, certify, fingerprint, first_certificate, read_public_key
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.backup.archive import ArchiveReader
 from rostra.common.client_tls import client_context
-from rostra.common.config import Loaded, Settings
-from rostra.common.config.machine import is_unspecified
 from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
 from rostra.common.model.access_rules import is_identity
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
 from rostra.common.shared_folder import is_in_consuls
-from rostra.common.tls.authority import KeyPair, certify, fingerprint, first_certificate, read_public_key
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.material import utc_now
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")

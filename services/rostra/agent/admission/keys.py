@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from rostra.agent.config import Settings
+from rostra.agent.tls.authority import KeyPair, certify, fingerprint, make_authority, make_key, public_part, read_public_key
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.config import Settings
 from rostra.common.durable import make_folder, replace_file
 from rostra.common.model.admission import Heritage, short_fingerprint
-from rostra.common.tls.authority import KeyPair, certify, fingerprint, make_authority, make_key, public_part, read_public_key
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.material import utc_now
 from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
 

@@ -11,12 +11,12 @@ from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Admit, Answer, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.tls.authority import certify, read_public_key
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.material import utc_now
 from rostra.common.model.addresses import host_port
 from rostra.common.rpc.caller import CLIENT
 from rostra.common.rpc.failed_logins import FailureLimit
-from rostra.common.tls.authority import certify, read_public_key
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.material import utc_now
 from rostra.errors import BadRequest, Conflict, PermissionDenied, RostraError
 
 if TYPE_CHECKING:

@@ -14,9 +14,14 @@ from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
+from rostra.agent.tls.authority import first_certificate
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.lifetimes import Lifetime
+from rostra.agent.tls.material import utc_now
 from rostra.common.client_tls import client_context
-from rostra.common.config import Settings
 from rostra.common.durable import replace_file
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Issuer, issuer_of
@@ -24,11 +29,6 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.gossip import GossipClient, Members
-from rostra.common.tls.authority import first_certificate
-from rostra.common.tls.certificates import ProcessCertificates
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.lifetimes import Lifetime
-from rostra.common.tls.material import utc_now
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")

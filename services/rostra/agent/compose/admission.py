@@ -9,10 +9,10 @@ from rostra.agent.admission.office import Office
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.admission.renewal import Renewal
 from rostra.agent.assembly import Assembly
-from rostra.common.config import Settings
-from rostra.common.config.network import host_for_agents
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.contexts import server_context
+from rostra.agent.config import Settings
+from rostra.agent.config.network import host_for_agents
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.contexts import server_context
 
 if TYPE_CHECKING:
     from rostra.catalog.acl.admissions import AdmissionSettings

@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec.structs import replace
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config import Settings
 from rostra.agent.node.node import NodeServicer
 from rostra.agent.parts import ServersPart, ViewsPart
+from rostra.agent.tls.contexts import AgentTls, server_context
 from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenters
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess, ServersByGossip
 from rostra.agent.upstream.wan_addresses import translating_queries, with_wan_addresses
 from rostra.agent.watch_gateway import WatchGateway
-from rostra.common.config import Settings
 from rostra.common.listening import UNIX
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.servers import consul_service, tagged_addresses
@@ -36,16 +37,15 @@ from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.shared_folder import is_in_consuls
-from rostra.common.tls.contexts import AgentTls, server_context
-from rostra.common.views.callers import DownPolicy, present_caller
-from rostra.common.views.hub import Hub
-from rostra.common.views.limited_reader import LimitedReader
-from rostra.common.views.limits import HubLimits
-from rostra.common.views.reader import Reader
-from rostra.common.views.servers import Servers
-from rostra.common.views.upstreams import Upstreams
 from rostra.errors import ConfigError
 from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc, processes_pb2_grpc
+from rostra.views.callers import DownPolicy, present_caller
+from rostra.views.hub import Hub
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.limits import HubLimits
+from rostra.views.reader import Reader
+from rostra.views.servers import Servers
+from rostra.views.upstreams import Upstreams
 
 if TYPE_CHECKING:
     from rostra.dns.explainer import DatacenterReaders

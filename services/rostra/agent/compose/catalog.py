@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config.settings import Audit
 from rostra.catalog.role import BackupSettings, CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.serving.audit_file import AuditSettings
 from rostra.common.access.rules import read_rules
-from rostra.common.config.settings import Audit
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.role_clients.consensus import ConsensusClient

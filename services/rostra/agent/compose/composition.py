@@ -15,11 +15,11 @@ from rostra.agent.assembly import Assembly
 from rostra.agent.compose.node import build_node
 from rostra.agent.compose.rates import rate_settings
 from rostra.agent.compose.telemetry import build_telemetry
+from rostra.agent.config import Settings
 from rostra.agent.doors.doors import build_doors
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tokens import AgentTokens
-from rostra.common.config import Settings
 from rostra.common.model.addresses import host_port
 from rostra.common.rpc.refused_peers import RefusedPeers
 from rostra.v1 import consensus_pb2_grpc, gossip_pb2_grpc, raft_pb2_grpc

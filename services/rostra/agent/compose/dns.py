@@ -5,8 +5,8 @@ from __future__ import annotations
 import ssl
 from ipaddress import ip_network
 
+from rostra.agent.config import Settings
 from rostra.agent.doors.parts import socket_ownership
-from rostra.common.config import Settings
 from rostra.dns.core.settings import Compatibility, DnsSettings, SoaSettings
 
 

@@ -14,12 +14,12 @@ import grpc
 from grpc import aio
 
 from rostra.agent.assembly import Assembly
-from rostra.common.config.settings import Etcd
+from rostra.agent.config.settings import Etcd
+from rostra.agent.tls.material import etcd_lifetimes, utc_now
 from rostra.common.durable import sync_folder
 from rostra.common.model.addresses import host_port
 from rostra.common.model.commands import check_proposal
 from rostra.common.text_files import decode
-from rostra.common.tls.material import etcd_lifetimes, utc_now
 from rostra.consensus.etcd.access import connect_member
 from rostra.consensus.etcd.keys import Keys
 from rostra.consensus.etcd.login import Login

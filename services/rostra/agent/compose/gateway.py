@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from rostra.agent.config import Settings
 from rostra.agent.doors.parts import socket_ownership
-from rostra.common.config import Settings
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits

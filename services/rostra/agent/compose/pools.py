@@ -7,10 +7,10 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from rostra.agent.config import Settings
+from rostra.agent.config.network import host_for_agents
+from rostra.agent.config.settings import GossipTiming
 from rostra.common.access.modes import NODE_TAG
-from rostra.common.config import Settings
-from rostra.common.config.network import host_for_agents
-from rostra.common.config.settings import GossipTiming
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rostra.common.config import Settings
+from rostra.agent.config import Settings
 from rostra.common.rpc.rates import RateSettings
 
 

@@ -7,7 +7,7 @@ import socket
 from msgspec.structs import replace
 
 from rostra.agent.assembly import Assembly
-from rostra.common.config import Settings
+from rostra.agent.config import Settings
 from rostra.common.telemetry.consul_names import set_prefix
 from rostra.common.telemetry.disk import show_disk
 

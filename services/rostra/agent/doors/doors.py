@@ -8,16 +8,18 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from rostra.agent.assembly import Assembly
+from rostra.agent.config.machine import is_local, is_unspecified
+from rostra.agent.config.network import host_for_agents
+from rostra.agent.config.roles import CLIENT_ROLES
+from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.doors.operators_servicer import OperatorsByCatalog
 from rostra.agent.doors.parts import SERVICES_OF, credentials
 from rostra.agent.doors.rights import DoorRights
 from rostra.agent.node.metrics_port import MetricsPort
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
-from rostra.common.config.machine import is_local, is_unspecified
-from rostra.common.config.network import host_for_agents
-from rostra.common.config.roles import CLIENT_ROLES
-from rostra.common.config.values import ALL_ROLES
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.peer_names import PeerNames
 from rostra.common.model.addresses import host_port
 from rostra.common.rpc.batches.serving import with_batches
 from rostra.common.rpc.doors import Door
@@ -27,8 +29,6 @@ from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener, Peer
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.peer_names import PeerNames
 from rostra.v1 import consensus_pb2_grpc
 
 if TYPE_CHECKING:

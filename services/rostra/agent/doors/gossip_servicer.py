@@ -16,8 +16,8 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_rpc
-from rostra.common.views.callers import Callers, present_caller
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
+from rostra.views.callers import Callers, present_caller
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")

@@ -12,8 +12,8 @@ import grpc
 from google.protobuf import descriptor_pool, message_factory
 from google.protobuf.message import DecodeError
 
+from rostra.agent.config import Settings
 from rostra.agent.doors.http_counterparts import COUNTERPARTS, UNKNOWN
-from rostra.common.config import Settings
 from rostra.common.rpc.caller import peer_address
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.time_slices import in_slices

@@ -7,10 +7,10 @@ from typing import Final
 
 import grpc
 
-from rostra.common.config import Settings
+from rostra.agent.config import Settings
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.credentials import server_credentials
 from rostra.common.listening import Ownership
-from rostra.common.tls.certificates import Certificates
-from rostra.common.tls.credentials import server_credentials
 
 SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
     "gossip": ("GossipService",),

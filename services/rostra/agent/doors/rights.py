@@ -21,8 +21,8 @@ from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.access_replication import AccessReplicationClient
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient
 from rostra.common.rpc.who_may_call import Right
-from rostra.common.views.servers import ask_in_turn
 from rostra.errors import NoServers, PermissionDenied, RostraError, Unsupported
+from rostra.views.servers import ask_in_turn
 
 log = logging.getLogger("rostra.agent")
 

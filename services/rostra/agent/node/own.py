@@ -10,10 +10,10 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequen
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, Protocol
 
+from rostra.agent.config import Settings
 from rostra.agent.node.metrics import own_metrics
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, OBSERVER, ROLES
 from rostra.agent.process import Role
-from rostra.common.config import Settings
 from rostra.common.listening import UNIX
 from rostra.common.model.addresses import host_port
 from rostra.common.model.processes import ProcessState

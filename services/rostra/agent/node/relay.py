@@ -17,10 +17,10 @@ from typing import Any, Final
 import msgspec
 from grpc import aio
 
+from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
+from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
-from rostra.common.config.roles import CLIENT_ROLES, SERVER_ROLES
-from rostra.common.config.values import ALL_ROLES
 from rostra.common.durable import replace_file
 from rostra.common.model.processes import DOWN_TAG, ProcessState
 from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag

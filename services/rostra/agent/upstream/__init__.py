@@ -1,4 +1,4 @@
-"""How a process finds servers, and what it asks them for itself. ``rostra.common.views.servers`` is the way to ask them.
+"""How a process finds servers, and what it asks them for itself. ``rostra.views.servers`` is the way to ask them.
 
 ``members``          addresses of the servers, from gossip or consensus
 ``datacenters``      names and views of other datacenters

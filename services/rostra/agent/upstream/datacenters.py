@@ -9,9 +9,9 @@ from typing import Final
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.common.views.hub import Hub
-from rostra.common.views.limited_reader import LimitedReader
 from rostra.errors import NoPath, RostraError
+from rostra.views.hub import Hub
+from rostra.views.limited_reader import LimitedReader
 
 POLL_S: Final = 2.0
 FIRST_POLL_S: Final = 0.25

@@ -13,9 +13,9 @@ from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.calls import REQUEST_ID_BYTES, Repeat
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.common.rpc.hold_time import call_limit_s
-from rostra.common.views.callers import Callers
-from rostra.common.views.servers import Servers
 from rostra.errors import PermissionDenied, Timeout, Unavailable, Unsupported
+from rostra.views.callers import Callers
+from rostra.views.servers import Servers
 
 FORCE_LEAVE_S: Final = 2.0
 """How long force-leave waits for each server."""

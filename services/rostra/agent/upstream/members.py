@@ -13,9 +13,9 @@ from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agen
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
-from rostra.common.views.hub import Hub
-from rostra.common.views.upstreams import Upstream
 from rostra.errors import NotServed, RostraError
+from rostra.views.hub import Hub
+from rostra.views.upstreams import Upstream
 
 if TYPE_CHECKING:  # a client agent does not import consensus
     from rostra.consensus.service.engine import Engine
@@ -38,7 +38,7 @@ class MemberList(Protocol):
 
 
 class ServersByGossip:
-    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.common.views.upstreams.Upstreams``). Gossip
+    """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.upstreams.Upstreams``). Gossip
     says in the tag of this node which cluster it belongs to. Servers of another one are left out."""
 
     def __init__(self, gossip: MemberWatch, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:

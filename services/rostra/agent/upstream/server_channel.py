@@ -20,8 +20,8 @@ from rostra.common.role_clients.calls import Repeat
 from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
-from rostra.common.views.servers import MAY_BE_DONE, NOT_DONE, Servers
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
+from rostra.views.servers import MAY_BE_DONE, NOT_DONE, Servers
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300

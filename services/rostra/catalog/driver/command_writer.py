@@ -31,8 +31,8 @@ from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.tracing.steps import STEP, TRACES, Step, begin, is_recording, kind_of
-from rostra.common.views.reader import Outcome
 from rostra.errors import Busy, NoLeader, NotLeader, NotReady, NotServed, RostraError, UnknownOutcome, Unsupported
+from rostra.views.reader import Outcome
 
 log = logging.getLogger("rostra.catalog")
 

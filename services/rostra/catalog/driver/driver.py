@@ -39,10 +39,10 @@ from rostra.common.role_clients.consensus import (
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.time_slices import TimeSlice
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.common.views.applied_index import AppliedIndex
 from rostra.errors import BadRequest, RostraError, Unsupported
 from rostra.v1 import command_pb2
 from rostra.version import COMMAND_LEVEL
+from rostra.views.applied_index import AppliedIndex
 
 log = logging.getLogger("rostra.catalog")
 

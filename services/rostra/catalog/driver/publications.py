@@ -12,6 +12,7 @@ from operator import attrgetter
 from typing import Final, TypeAlias, overload
 
 from rostra.catalog.core.state import ApplyResult, CatalogState
+from rostra.catalog.driver.publisher import Feed, Publisher
 from rostra.catalog.driver.topic_parts import TopicParts
 from rostra.catalog.driver.watched_keys import WatchedKeys
 from rostra.catalog.store.key_store import KeyChanges
@@ -19,7 +20,6 @@ from rostra.catalog.store.topic_types import normalized, topic_entry
 from rostra.catalog.store.visibility import limited
 from rostra.common.access.caller import Caller
 from rostra.common.model.topics import ACCESS_TOPIC, SOME_SESSIONS, Entry, Topic
-from rostra.common.views.publisher import Feed, Publisher
 
 AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
 """Gets the log index of a change of access control, and the keys of ``ACCESS_TOPIC`` that changed; None: everything may have changed."""

@@ -17,8 +17,8 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.consensus import ConsensusClient, ReadIndexStream, RoundResult
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.common.views.applied_index import AppliedIndex
 from rostra.errors import NoLeader, NotServed, RostraError
+from rostra.views.applied_index import AppliedIndex
 
 ASK_AGAIN_S: Final = 0.02
 """Pause after a failed round."""

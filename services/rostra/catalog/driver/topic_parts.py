@@ -13,12 +13,12 @@ from typing import Final
 from msgspec import Struct, field
 
 from rostra.catalog.core.state import CatalogState
+from rostra.catalog.driver.publisher import Audience, Encode, Publisher, Snapshot
 from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries
 from rostra.catalog.store.visibility import rules_below, sees_key, shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.proto_topics import entry_to_proto
 from rostra.common.model.topics import KEY_KINDS, SOME_SESSIONS, Entry, Topic
-from rostra.common.views.publisher import Audience, Encode, Publisher, Snapshot
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2
 

@@ -7,12 +7,12 @@ import math
 from collections.abc import Callable, Collection
 from typing import Final
 
+from rostra.catalog.driver.publisher import Publisher
 from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.serving.access_control import AccessControl
 from rostra.catalog.serving.dependents import Dependents
 from rostra.common.model.access import TokenGrants
 from rostra.common.model.topics import Entry, token_topic
-from rostra.common.views.publisher import Publisher
 from rostra.errors import NotReady
 
 KEEP_S: Final = 60.0

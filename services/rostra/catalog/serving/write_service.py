@@ -21,9 +21,9 @@ from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.caller import IS_SYNC, TOKEN
 from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, Step, begin, kind_of
-from rostra.common.views.reader import Outcome
 from rostra.errors import PermissionDenied, RostraError
 from rostra.v1 import common_pb2
+from rostra.views.reader import Outcome
 
 
 class ClientWrites:

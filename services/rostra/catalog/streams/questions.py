@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Final
 
+from rostra.catalog.driver.publisher import MAX_PART_BYTES, EncodedPart
 from rostra.catalog.driver.topic_parts import encode_entry
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.topic_types import normalized, topic_entries
 from rostra.catalog.store.visibility import limited, shows
+from rostra.catalog.streams.watch_stream import SendPart, SendResumed
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
 from rostra.common.role_clients.messages import SnapshotPart
-from rostra.common.views.publisher import MAX_PART_BYTES, EncodedPart
-from rostra.common.views.session import SendPart, SendResumed
 from rostra.v1 import catalog_stream_pb2
 
 MAX_ENTRIES: Final = 64

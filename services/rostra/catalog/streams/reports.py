@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.consistency import Contact
 from rostra.common.model.history import MAX_STAMPS
-from rostra.common.views.silence import REPORT_S
+from rostra.common.role_clients.messages import REPORT_S
 
 RESTING_RATE: Final = 50
 """Reports a second that the resting streams share, as far as their watchers accept that. They cost about 1 % of a core."""

@@ -1,5 +1,5 @@
 """CatalogStreamService: writes and watches over long-lived streams. Converts between proto and domain types.
-``rostra.common.views.session`` decides what a Watch stream sends, and in which order. ``read_rounds`` decides when a barrier is reached."""
+``watch_stream`` decides what a Watch stream sends, and in which order. ``read_rounds`` decides when a barrier is reached."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from rostra.catalog import metrics
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.driver.command_writer import Waiter
+from rostra.catalog.driver.publisher import Feed
 from rostra.catalog.serving.audit_log import StreamRecording
 from rostra.catalog.serving.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
@@ -28,6 +29,7 @@ from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Listener, Reports
 from rostra.catalog.streams.results import StreamResults, StreamWrite
 from rostra.catalog.streams.wakes import Wakes
+from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchState
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_SECRET, digest
@@ -52,17 +54,15 @@ from rostra.common.rpc.time_slices import TimeSlice, begin_request
 from rostra.common.telemetry.clock_check import clock_for_clients_ms
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
-from rostra.common.views.publisher import Feed
-from rostra.common.views.session import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchSession
-from rostra.common.views.topic_resolver import MAX_NAME
 from rostra.errors import BadRequest, Busy, NoPath, NotReady, NotServed, PermissionDenied, Resync, RostraError
 from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+from rostra.views.topic_resolver import MAX_NAME
 
 MAX_BARRIERS: Final = 64
 """Most pending barriers of one stream. A further one is answered with ``Busy``."""
 MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
-"""Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``views.publisher``)."""
+"""Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``driver.publisher``)."""
 FRAGMENT_BYTES: Final = 512 * 1024
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of answers to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
@@ -504,7 +504,7 @@ class _Watch:
         self.doubts = 0
         self.changed = asyncio.Event()
         self.backlog = Backlog()
-        self.session = WatchSession(partial(wakes.wake, self.changed), prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
+        self.session = WatchState(partial(wakes.wake, self.changed), prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         self.listener = Listener(self.session.tell_contact)
         self.tokens = StreamTokens(token_watches, partial(wakes.wake, self.changed))
         self.barriers = 0

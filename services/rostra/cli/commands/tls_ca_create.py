@@ -34,8 +34,8 @@ def run(arguments: Sequence[str]) -> int:
     for path in (certificate_file, key_file):
         if os.path.lexists(path):
             raise Conflict(f"{path} already exists.")
-    from rostra.common.tls.authority import make_authority
-    from rostra.common.tls.material import utc_now
+    from rostra.agent.tls.authority import make_authority
+    from rostra.agent.tls.material import utc_now
 
     allowed = [*options.additional_name_constraint, options.domain, "localhost"] if options.name_constraint else []
     uri = f"spiffe://{options.cluster_id}.{options.domain}" if options.cluster_id else ""

@@ -30,8 +30,8 @@ def run(arguments: Sequence[str]) -> int:
     if options.node and not options.server:
         raise BadRequest("-node requires -server")
     ca_file, ca_key_file = (path.replace(DOMAIN, options.domain) for path in (options.ca, options.key))
-    from rostra.common.tls.authority import KeyPair, make_certificate
-    from rostra.common.tls.material import utc_now
+    from rostra.agent.tls.authority import KeyPair, make_certificate
+    from rostra.agent.tls.material import utc_now
 
     authority = KeyPair(_read("CA", ca_file), _read("CA key", ca_key_file))
     names, addresses = _names(chosen[0], options)

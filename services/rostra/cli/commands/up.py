@@ -15,13 +15,13 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Final
 
+from rostra.agent.config.flags import asks_for_help
+from rostra.agent.config.load import review
 from rostra.agent.workers import PARENT_VARIABLE
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, give_up_output, print_bytes, print_text
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.config.flags import asks_for_help
-from rostra.common.config.load import review
 from rostra.errors import BadRequest
 
 STOP_ORDER: Final = ("gateway", "dns", "local", "catalog", "consensus", "gossip")

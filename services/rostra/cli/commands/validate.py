@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
+from rostra.agent.config import load
+from rostra.agent.config.effective import as_json, as_text
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
-from rostra.common.config import load
-from rostra.common.config.effective import as_json, as_text
 from rostra.errors import BadRequest
 
 
@@ -34,7 +34,7 @@ def run(arguments: Sequence[str]) -> int:
     loaded = load([*as_flags(options.config_format, options.arguments), *agent_flags], os.environ)
     agents = loaded.settings.tls.internal_rpc
     if loaded.settings.tls.is_on and (not agents.renews_itself or os.path.exists(agents.cert_file)):  # else the first start makes it
-        from rostra.common.tls.certificates import ProcessCertificates
+        from rostra.agent.tls.certificates import ProcessCertificates
 
         for event, fields in ProcessCertificates(loaded.settings.tls).notes:
             complain(f"warning: {event}: {', '.join(f'{name}: {value}' for name, value in fields.items())}")

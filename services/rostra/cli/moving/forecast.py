@@ -9,12 +9,12 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from rostra.agent.config import Review
 from rostra.agent.consul.files import living_members
 from rostra.agent.consul.registrations import Registrations
 from rostra.cli.moving.differences import has_ttl
 from rostra.cli.moving.sources import Source
 from rostra.common.backup.records import advised_first_index, shown
-from rostra.common.config import Review
 from rostra.common.model.catalog import Check
 from rostra.common.model.keys import MAX_VALUE_BYTES, SMALL_VALUE_BYTES, KeyValue
 from rostra.common.model.queries import PreparedQuery

@@ -1,5 +1,5 @@
 """One client class for each service. It takes a channel, returns domain values and raises ``rostra.errors``. The clients of a
-catalog also take ``rostra.common.views.servers.Servers``, which chooses the server.
+catalog also take ``rostra.views.servers.Servers``, which chooses the server.
 
 ``access``            AclService: the records of access control
 ``agent``             AgentService: the services and checks of one node, and its agent

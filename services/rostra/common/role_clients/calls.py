@@ -44,7 +44,7 @@ class Repeat(enum.Enum):
 
 
 class ServerChoice(ABC):
-    """Decides where the requests of a client go. ``rostra.common.views.servers.Servers`` chooses among all servers."""
+    """Decides where the requests of a client go. ``rostra.views.servers.Servers`` chooses among all servers."""
 
     hold_s: float = HOLD_S
     batches: Batches | None = None

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
@@ -14,6 +14,13 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Entry, Topic
 from rostra.common.role_clients.token_messages import TokenStates
 from rostra.errors import RostraError
+
+UNASKED: Final = 0
+"""Barrier number 0: a progress message without a request, for the watcher's own writes."""
+REPORT_S: Final = 1.0
+"""A server reports its freshness at this interval, unless a ``Pace`` permits a longer one."""
+ASKED_CONTACT_S: Final = 0.2
+"""The interval while a barrier waits on the stream, also if the server is still looking for a leader."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,12 +10,12 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.topics import Entry
-from rostra.common.views.view import View
 from rostra.dns.core.names import ServiceName, read_form
 from rostra.dns.core.service_answers import select
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import TCP_SIZE, pack_name, split_name
 from rostra.dns.core.zone import InstanceRecords, LeftOut, Zone
+from rostra.views.view import View
 
 _LARGEST_RRSET: Final = TCP_SIZE - 512
 """A larger RRset may not fit into a message with a long question."""

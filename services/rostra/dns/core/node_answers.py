@@ -8,7 +8,6 @@ from typing import Final
 from rostra.common.model.catalog import Node, ServiceInstance, ServiceSummary
 from rostra.common.model.plain import plain_address
 from rostra.common.model.topics import NODE_ENTRY_KEY, NODES, SERVICES, Topic, TopicKind, node_key
-from rostra.common.views.view import View
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Choice, distinct
 from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, records_of, zone_of
@@ -16,6 +15,7 @@ from rostra.dns.core.names import AddressName, NodeName, read_reverse
 from rostra.dns.core.records import address_body, make_body, parse_address
 from rostra.dns.core.wire import Rcode, RRType
 from rostra.dns.core.zone import AddressRecords
+from rostra.views.view import View
 
 MAX_REVERSE_SERVICES: Final = 256
 """A reverse lookup searches the services if no node has the address. In a catalog with more services than this, it searches nodes only."""

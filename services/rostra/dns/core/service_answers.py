@@ -9,13 +9,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from rostra.common.model.topics import Topic, TopicKind
-from rostra.common.views.view import View
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Choice, Choices, distinct
 from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, zone_of
 from rostra.dns.core.names import ServiceName
 from rostra.dns.core.wire import RRType
 from rostra.dns.core.zone import InstanceRecords, LeftOut, Zone
+from rostra.views.view import View
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import CONSUL_SERVICE
 from rostra.common.model.topics import Entry, Topic, TopicKind
-from rostra.common.views.view import View
+from rostra.views.view import View
 
 GetView: TypeAlias = Callable[[Topic], View | None]
 """Returns the current view of a topic, or None if it has to be read first."""

@@ -16,14 +16,14 @@ from rostra.agent.admission import entry, port
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, Answer, Renew, Request, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.office import Office
+from rostra.agent.config import load
+from rostra.agent.tls.authority import KeyPair, fingerprint, make_certificate
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.contexts import server_context
+from rostra.agent.tls.material import utc_now
 from rostra.common.admission.invitation import Invite
 from rostra.common.client_tls import client_context
-from rostra.common.config import load
-from rostra.common.tls.authority import KeyPair, fingerprint, make_certificate
-from rostra.common.tls.certificates import Certificates
-from rostra.common.tls.connector import CertificateNames
-from rostra.common.tls.contexts import server_context
-from rostra.common.tls.material import utc_now
 from rostra.errors import PermissionDenied, RostraError
 from tests.support.ports import free_port
 from tests.support.waiting import until

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rostra.agent.compose.pools import pool_configs
-from rostra.common.config.load import load
+from rostra.agent.config.load import load
 from rostra.common.model.identity import Identity
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.swim.timing import LAN, WAN

@@ -9,9 +9,9 @@ from typing import Any
 import grpc
 import pytest
 
+from rostra.agent.config import load
 from rostra.agent.doors.default_token import CHANGED, with_default_token
 from rostra.agent.tokens import AgentTokens
-from rostra.common.config import load
 from rostra.common.rpc.caller import TOKEN, TOKEN_KEY, take_token
 from rostra.common.rpc.handlers import Handlers
 

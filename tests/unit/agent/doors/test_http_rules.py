@@ -12,9 +12,9 @@ import pytest
 from google.protobuf import message_factory
 from google.protobuf.descriptor import MethodDescriptor
 
+from rostra.agent.config import load
 from rostra.agent.doors.http_counterparts import COUNTERPARTS
 from rostra.agent.doors.http_rules import with_http_rules
-from rostra.common.config import load
 from rostra.common.rpc.forward import SERVICES
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.rated_methods import OPERATIONS

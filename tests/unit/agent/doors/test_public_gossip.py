@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from rostra.agent.config import load
 from rostra.agent.doors.default_token import with_default_token
 from rostra.agent.doors.gossip_servicer import PublicGossip
 from rostra.agent.tokens import AgentTokens
-from rostra.common.config import load
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.channels import connect
@@ -21,7 +21,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import PermissionDenied
 from rostra.v1 import gossip_pb2_grpc
 from tests.unit.agent.small_gossip_servicer import SmallGossip
-from tests.unit.common.views.known_tokens import callers_of
+from tests.unit.views.known_tokens import callers_of
 
 RULES = {
     "some": 'node_prefix "db" { policy = "read" }',

@@ -12,11 +12,11 @@ import grpc
 import pytest
 from grpc import aio
 
+from rostra.agent.config import load
 from rostra.agent.node.link import Link
 from rostra.agent.node.node import Node
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.relay import Relay
-from rostra.common.config import load
 from rostra.common.model.troubles import KINDS, Trouble
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel

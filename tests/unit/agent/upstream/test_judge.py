@@ -15,14 +15,14 @@ from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.views.callers import Callers
-from rostra.common.views.servers import Servers
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest, NoServers, PermissionDenied
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc
+from rostra.views.callers import Callers
+from rostra.views.servers import Servers
+from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.catalog.conftest import World, stop
 from tests.unit.catalog.guarded import settings, start, token
-from tests.unit.common.views.known_tokens import KnownTokens
+from tests.unit.views.known_tokens import KnownTokens
 
 LIST, INSTALL, USE, REMOVE, FORCE_LEAVE = GossipOperation
 

@@ -17,8 +17,6 @@ from rostra.common.rpc.forward import forward
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
-from rostra.common.views.servers import Servers
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest, Busy, NoLeader, NoServers, RostraError, Unavailable, UnknownOutcome
 from rostra.v1.keys_pb2 import GetKeysRequest, GetKeysResponse, PutKeyRequest, PutKeyResponse
 from rostra.v1.keys_pb2_grpc import KeyValueServiceServicer, KeyValueServiceStub, add_KeyValueServiceServicer_to_server
@@ -28,7 +26,9 @@ from rostra.v1.registration_pb2_grpc import (
     RegistrationServiceStub,
     add_RegistrationServiceServicer_to_server,
 )
-from tests.unit.common.views.moving_views import Views
+from rostra.views.servers import Servers
+from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.unit.views.moving_views import Views
 
 
 class Server(RegistrationServiceServicer, KeyValueServiceServicer):

@@ -9,9 +9,9 @@ import pytest
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES
-from rostra.common.views.hub import Hub
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import NoLeader
+from rostra.views.hub import Hub
+from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

@@ -12,6 +12,7 @@ from rostra.catalog.driver.publications import Publications
 from rostra.catalog.serving.key_reads import list_keys
 from rostra.catalog.store.topic_types import topic_entries
 from rostra.catalog.store.visibility import sees_key, shows
+from rostra.catalog.streams.watch_stream import Send, SendDelta, SendPart, WatchState
 from rostra.common.access import Caller, Level, Permissions, Policy, read_rules
 from rostra.common.model.catalog import Deregistration
 from rostra.common.model.changes import Command
@@ -19,7 +20,6 @@ from rostra.common.model.keys import KeyValue, key_bytes, key_text
 from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.sessions import DestroySession
 from rostra.common.model.topics import NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic, prefix_and_separator
-from rostra.common.views.session import Send, SendDelta, SendPart, WatchSession
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2
 
@@ -40,7 +40,7 @@ class Server:
     def __init__(self, **limits: int) -> None:
         self.book = Book()
         self.publications = Publications(self.book.state, **limits)
-        self.session = WatchSession(lambda: None)
+        self.session = WatchState(lambda: None)
         self.views: dict[int, dict[str, Any]] = {}
         self.indexes: dict[int, int] = {}
         self._parts: dict[int, dict[str, Any]] = {}

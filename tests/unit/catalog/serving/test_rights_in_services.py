@@ -11,6 +11,8 @@ import pytest
 from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
+from rostra.agent.tls.authority import make_authority
+from rostra.agent.tls.material import utc_now
 from rostra.catalog.kv.shared_reads import MAX_LISTED, MAX_LOOKED_AT, MAX_SHARED_BYTES
 from rostra.common.model.access import AccessKind, AuthMethod, Policy, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service
@@ -24,8 +26,6 @@ from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.status import error_from_rpc
-from rostra.common.tls.authority import make_authority
-from rostra.common.tls.material import utc_now
 from rostra.errors import BadRequest, PermissionDenied, RostraError
 from rostra.v1 import catalog_pb2, keys_pb2, sessions_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub

@@ -12,12 +12,11 @@ from typing import Any
 import pytest
 
 from rostra.catalog.serving import token_topics
-from rostra.catalog.streams import backlog
+from rostra.catalog.streams import backlog, watch_stream
 from rostra.common.model.access import digest
 from rostra.common.model.topics import Topic, TopicKind, key_topic
 from rostra.common.role_clients.messages import Ended, SnapshotPart, Subscribe, Unsubscribe
 from rostra.common.rpc.hello import make_hello
-from rostra.common.views import session
 from rostra.errors import BadRequest, Busy
 from rostra.v1 import catalog_stream_pb2 as pb
 
@@ -115,7 +114,7 @@ async def test_requests_that_wait_for_their_token_count_too(guarded: World, requ
 
 @pytest.mark.parametrize("kind", [TopicKind.SERVICE, TopicKind.KEY])
 async def test_long_names_have_a_limit_that_short_ones_do_not(near: World, monkeypatch: pytest.MonkeyPatch, kind: TopicKind) -> None:
-    monkeypatch.setattr(session, "MAX_LONG_NAME_BYTES", 5 * len(LONG))
+    monkeypatch.setattr(watch_stream, "MAX_LONG_NAME_BYTES", 5 * len(LONG))
     async with near.streams.watch() as watch:
 
         async def answer(number: int, name: str) -> type:

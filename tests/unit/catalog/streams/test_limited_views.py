@@ -17,10 +17,10 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES, Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.views.callers import DownPolicy
-from rostra.common.views.hub import Hub
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import PermissionDenied
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import Hub
+from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

@@ -10,20 +10,20 @@ from typing import Any
 import pytest
 from prometheus_client import REGISTRY
 
+from rostra.catalog.driver import publisher
 from rostra.common.model.catalog import Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
 from rostra.common.model.topics import NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe, Unsubscribe
-from rostra.common.views import publisher
-from rostra.common.views.callers import DownPolicy
-from rostra.common.views.hub import STILL_RECEIVING, Hub
-from rostra.common.views.limits import HubLimits
-from rostra.common.views.subscriptions import table
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
-from rostra.common.views.view import View, size_of
 from rostra.errors import Busy, NoLeader
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import STILL_RECEIVING, Hub
+from rostra.views.limits import HubLimits
+from rostra.views.subscriptions import table
+from rostra.views.upstreams import FixedUpstreams, Upstream
+from rostra.views.view import View, size_of
 from tests.support.waiting import until
 
 from ..conftest import World, stop
@@ -135,7 +135,7 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     next_part = publisher.Snapshot.next_part
     monkeypatch.setattr(publisher.Snapshot, "next_part", lambda self: publisher.EncodedPart(self.index, b"", more=True))
     monkeypatch.setattr(publisher, "MAX_DELTA_BYTES", 10)
-    monkeypatch.setattr("rostra.common.views.hub.CATCH_UP_S", 600.0)
+    monkeypatch.setattr("rostra.views.hub.CATCH_UP_S", 600.0)
     monkeypatch.setattr(table, "UNREAD_S", 600.0)
     index = await hub.write(op("set", b"t/big", LARGE))
     assert hub.shows(index)

@@ -20,18 +20,18 @@ from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, Topic, TopicKind, keys_topic
 from rostra.common.role_clients.catalog_stream import WatchStream
-from rostra.common.views.callers import DownPolicy
-from rostra.common.views.hub import Hub
-from rostra.common.views.limited_reader import LimitedReader
-from rostra.common.views.reader import Reading
-from rostra.common.views.token_watch import TokenWatch
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.errors import NotReady, PermissionDenied
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import Hub
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.reader import Reading
+from rostra.views.token_watch import TokenWatch
+from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.waiting import until
 
 from ..conftest import World, stop

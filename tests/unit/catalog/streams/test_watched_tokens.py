@@ -18,10 +18,10 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.catalog_stream import WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest
 from rostra.common.role_clients.token_messages import TokenState, TokenStates, WatchTokens, read_grants
-from rostra.common.views.callers import DownPolicy, Rights
-from rostra.common.views.hub import Hub
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.errors import BadRequest, Busy, PermissionDenied, Resync
+from rostra.views.callers import DownPolicy, Rights
+from rostra.views.hub import Hub
+from rostra.views.upstreams import FixedUpstreams, Upstream
 
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY

@@ -26,8 +26,6 @@ from rostra.common.rpc.channels import PlainConnector, connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.views.hub import Hub
-from rostra.common.views.upstreams import FixedUpstreams, Upstream
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.dns.core.settings import DnsSettings
@@ -43,6 +41,8 @@ from rostra.v1 import (
     event_pb2_grpc,
     gossip_pb2_grpc,
 )
+from rostra.views.hub import Hub
+from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient
 

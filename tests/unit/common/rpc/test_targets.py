@@ -15,13 +15,13 @@ import pytest
 from grpc import aio
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from rostra.agent.tls.authority import make_authority, make_certificate
+from rostra.agent.tls.credentials import channel_credentials
+from rostra.agent.tls.material import Material, utc_now
 from rostra.common.rpc import channels
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.tls.authority import make_authority, make_certificate
-from rostra.common.tls.credentials import channel_credentials
-from rostra.common.tls.material import Material, utc_now
 from tests.support.ports import free_port
 
 SERVING = health_pb2.HealthCheckResponse.SERVING

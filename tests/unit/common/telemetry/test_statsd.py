@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from rostra.common.config import load
+from rostra.agent.config import load
 from rostra.common.telemetry import consul_names
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.common.telemetry.statsd import DATAGRAM_BYTES, FAILURES, SAMPLES_SENT, Statsd, StatsdSettings

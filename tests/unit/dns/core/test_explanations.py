@@ -17,13 +17,13 @@ from rostra.common.model.topics import Topic
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
-from rostra.common.views.reader import Reading
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import Transport
 from rostra.dns.explainer import Readers
 from rostra.dns.role import DnsRole
 from rostra.errors import BadRequest, NoPath, PermissionDenied
 from rostra.v1 import dns_pb2_grpc
+from rostra.views.reader import Reading
 
 from ..support import CRITICAL, PASSING, WARNING, Asker, Catalog, make_instance
 

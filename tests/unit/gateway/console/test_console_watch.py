@@ -11,7 +11,6 @@ import pytest
 from prometheus_client import REGISTRY
 
 from rostra.common.access.caller import unrestricted
-from rostra.common.views.callers import EVERYBODY, Rights
 from rostra.errors import Busy, Unavailable
 from rostra.gateway.console.events import COMMENT, gzipped
 from rostra.gateway.console.lists import AT_ONCE
@@ -19,6 +18,7 @@ from rostra.gateway.console.watch import MAX_STREAMS, Watches
 from rostra.gateway.settings import GatewaySettings, Limits
 from rostra.v1 import common_pb2
 from rostra.v1 import console_pb2 as console
+from rostra.views.callers import EVERYBODY, Rights
 from tests.support.virtual_time import START_S, run
 from tests.support.waiting import until
 

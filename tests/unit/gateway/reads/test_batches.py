@@ -8,8 +8,8 @@ from typing import Any, cast
 import pytest
 
 from rostra.common.model.consistency import Consistency
-from rostra.common.views.barriers import Barrier
 from rostra.gateway.reads.batches import Batch
+from rostra.views.barriers import Barrier
 
 from ..conftest import World
 from ..server.test_ways import fill

@@ -10,8 +10,8 @@ import pytest
 from rostra.common.model.catalog import Node
 from rostra.common.model.consistency import Contact
 from rostra.common.model.topics import NODES, Entry
-from rostra.common.views.view import View
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
+from rostra.views.view import View
 
 
 def node(name: str, index: int) -> Entry:

@@ -11,9 +11,9 @@ from rostra.common.access.caller import unrestricted
 from rostra.common.backup.records import Restored
 from rostra.common.model.topics import TopicKind
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.views.callers import Rights
 from rostra.gateway.server.cycle import STREAM_BUFFER_BYTES
 from rostra.gateway.settings import ConsoleSettings, GatewaySettings, Limits
+from rostra.views.callers import Rights
 from tests.support.waiting import until
 
 from ..conftest import Connection, World

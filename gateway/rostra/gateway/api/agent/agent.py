@@ -20,7 +20,6 @@ from rostra.common.model.processes import ProcessState
 from rostra.common.role_clients.gossip import LAN, WAN
 from rostra.common.telemetry.consul_names import NO_OTHERS, exposition
 from rostra.common.telemetry.metrics import TEXT_FORMAT
-from rostra.common.views.callers import present_caller
 from rostra.errors import NotFound
 from rostra.gateway.api.agent.members import MemberRecord, member_record, own_record
 from rostra.gateway.api.agent.metrics import comes_from_prometheus, metrics_record
@@ -33,6 +32,7 @@ from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
 from rostra.version import VERSION, as_consul
+from rostra.views.callers import present_caller
 
 LOG_LEVELS: Final = {
     "trace": "trace",

@@ -12,11 +12,11 @@ from typing import Any, Final, Generic, TypeAlias, TypeVar
 
 from rostra.common.model.changes import Command
 from rostra.common.rpc.caller import CLIENT, acting_for
-from rostra.common.views.reader import BatchWriter, Outcome, Writer
 from rostra.errors import NoLeader, RostraError
 from rostra.gateway.api.base.remote_datacenters import Datacenters, other_datacenter
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
+from rostra.views.reader import BatchWriter, Outcome, Writer
 
 TRY_AGAIN_S: Final = 1.0
 """If the leader is lost so soon after a write has begun, it begins once more. Later, the hold time would pass twice."""

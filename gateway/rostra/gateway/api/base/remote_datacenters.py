@@ -10,10 +10,10 @@ from typing import Protocol
 
 from rostra.common.model.consistency import Contact
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.views.callers import Callers
-from rostra.common.views.reader import BarrierReader, Writer
 from rostra.gateway.http.answer import HttpError
 from rostra.gateway.reads.reads import contact_headers
+from rostra.views.callers import Callers
+from rostra.views.reader import BarrierReader, Writer
 
 
 class DatacenterViews(BarrierReader, Writer, Protocol):

@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from msgspec import Struct
 
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.common.views.reader import Outcome
 from rostra.gateway.api.base.commands import CommandEndpoint, CommandT
 from rostra.gateway.api.base.remote_datacenters import other_datacenter
 from rostra.gateway.api.base.upstreams import Backends
@@ -17,6 +16,7 @@ from rostra.gateway.http.render import render_encoded
 from rostra.gateway.http.request import ReadOptions, Request, read_options
 from rostra.gateway.reads.reads import QuerySlots
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.reader import Outcome
 
 
 class Context(Struct, frozen=True):

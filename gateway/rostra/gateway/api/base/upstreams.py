@@ -22,9 +22,9 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.telemetry.consul_names import OtherMetrics
-from rostra.common.views.callers import Callers
-from rostra.common.views.reader import BarrierReader, BatchWriter
 from rostra.gateway.api.base.remote_datacenters import Datacenters
+from rostra.views.callers import Callers
+from rostra.views.reader import BarrierReader, BatchWriter
 
 Authorize = Callable[[GossipOperation, str], Awaitable[None]]
 """Asks the catalog whether the token of the present task may do an operation, on the named member if any. Raises ``PermissionDenied``."""

@@ -8,7 +8,6 @@ from functools import partial
 from msgspec.structs import replace
 
 from rostra.common.model.topics import TopicKind
-from rostra.common.views.callers import EVERYBODY
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import no_path
 from rostra.gateway.api.base.rights import SEE_NODES, SEE_SERVICES, On, Right
@@ -19,6 +18,7 @@ from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import READ_PARAMETERS, Request, check_partition
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
+from rostra.views.callers import EVERYBODY
 
 
 class AllDatacenters(Subject):

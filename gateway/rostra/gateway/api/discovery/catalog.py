@@ -10,7 +10,6 @@ from typing import Final
 from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema, compile_filter, schemas_of
 from rostra.common.model.catalog import ServiceSummary
 from rostra.common.model.topics import SERVICES_WITH_INSTANCES
-from rostra.common.views.reader import Reading
 from rostra.errors import BadRequest
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
@@ -22,6 +21,7 @@ from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
+from rostra.views.reader import Reading
 
 MANY_SERVICES: Final = 2048
 """Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of

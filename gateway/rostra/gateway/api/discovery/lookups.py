@@ -7,11 +7,11 @@ from typing import Final, TypeAlias
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import ANY_CHECKS, NODE_ENTRY_KEY, NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind, node_key
-from rostra.common.views.view import View
 from rostra.gateway.api.discovery import fragments
 from rostra.gateway.api.discovery.fragments import Fragments
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.reads.lookup import Lookup, Match, Row, Views
+from rostra.views.view import View
 
 Pairs: TypeAlias = tuple[tuple[str, str], ...]
 

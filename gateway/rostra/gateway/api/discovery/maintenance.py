@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.common.views.servers import MAY_BE_DONE, NOT_DONE
 from rostra.errors import Conflict, Timeout, Unavailable, UnknownOutcome, Unsupported
 from rostra.gateway.api.base.rights import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import DEFAULT_PLACE, OLD_SERVERS, Route
@@ -15,6 +14,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
+from rostra.views.servers import MAY_BE_DONE, NOT_DONE
 
 
 class MaintenanceEndpoints(Subject):

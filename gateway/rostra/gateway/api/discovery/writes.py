@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from rostra.common.model.catalog import Deregistration, Registration
 from rostra.common.model.changes import Command
 from rostra.common.telemetry.dns_names import warn_about_dns_names
-from rostra.common.views.reader import Outcome
 from rostra.errors import RostraError
 from rostra.gateway.api.base.rights import WRITE_NODE, WRITE_SERVICE
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, Route
@@ -20,6 +19,7 @@ from rostra.gateway.api.discovery.registrations import deregistration, registrat
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import decode_body
 from rostra.gateway.http.request import Request
+from rostra.views.reader import Outcome
 
 
 class CatalogWrites(Subject):

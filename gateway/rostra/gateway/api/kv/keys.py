@@ -13,7 +13,6 @@ from functools import partial
 from rostra.common.access.levels import Resource
 from rostra.common.model.key_answers import KeyPrefix
 from rostra.common.model.keys import KeyOperation
-from rostra.common.views.reader import Outcome
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.gateway.api.base.rights import READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, JSON_TYPE, PAYLOAD_TYPE, TEXT_TYPE, UNKNOWN_NAME, Route
@@ -28,6 +27,7 @@ from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.read import Read
+from rostra.views.reader import Outcome
 
 
 class KeyEndpoints(Subject):

@@ -22,7 +22,6 @@ from rostra.common.model.commands import check_command
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.role_clients.gossip import WAN
 from rostra.common.rpc.caller import TOKEN
-from rostra.common.views.callers import present_caller
 from rostra.errors import NoPath
 from rostra.gateway.api.base.remote_datacenters import no_path, other_datacenter
 from rostra.gateway.api.base.rights import NO_RIGHTS, READ, SEE_NODES, WRITE_NODE, On, Right
@@ -33,6 +32,7 @@ from rostra.gateway.http.answer import DONE, FILTERED, Answer, Header, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request, check_partition, check_read_parameters
 from rostra.gateway.reads.reads import JITTER_FRACTION, contact_headers
+from rostra.views.callers import present_caller
 
 LOOK_S: Final = 5.0
 """Interval at which a blocking query looks for changes. Coordinates of members change every second; Consul's servers collect these changes

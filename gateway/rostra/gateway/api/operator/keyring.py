@@ -17,7 +17,6 @@ from rostra.common.access.caller import UNKNOWN_TOKEN
 from rostra.common.access.levels import Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.role_clients.gossip import LAN, WAN, KeyAction, KeyChange, KeyList
-from rostra.common.views.callers import present_caller
 from rostra.errors import PermissionDenied, RostraError, Unsupported
 from rostra.gateway.api.base.rights import READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
@@ -25,6 +24,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Parameters, Request
+from rostra.views.callers import present_caller
 
 RELAY_FACTOR_MAX: Final = 5
 KEY_SIZES: Final = (16, 24, 32)

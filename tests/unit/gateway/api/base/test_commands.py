@@ -10,10 +10,10 @@ import pytest
 from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.rpc.caller import CLIENT, TOKEN
-from rostra.common.views.reader import Outcome
 from rostra.errors import Conflict, NoLeader
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.http.request import Request
+from rostra.views.reader import Outcome
 
 IN_TASK = 99
 """The index of a write that waited in a task."""

@@ -1,0 +1,189 @@
+"""Rules for a node that gets its certificate from the cluster: by ``-init``, by ``-invite`` or by ``auto_encrypt``
+(docs/design/admission.md). They run before all other rules, and set what a file would set.
+
+The data folder of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from rostra.agent.config.key import Value
+from rostra.agent.config.merged import Merged
+from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.values import shown
+from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.invitation import Invite, read_invitation
+from rostra.common.shared_folder import own_folder
+from rostra.common.text_files import decode
+from rostra.errors import BadRequest, RostraError
+
+ORIGIN: Final = "admission"
+AGENTS: Final = "tls.internal_rpc"
+
+
+class Admitted(NamedTuple):
+    """``extra`` has values by their path in ``Settings``. ``founds``: see ``settle_server``."""
+
+    extra: Mapping[str, Value] = {}
+    founds: bool | None = None
+
+
+def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
+    """Sets what follows from ``-init``, from the invitation, or from an earlier admission."""
+    values = merged.values
+    asked = [path for path in ("init", "invite", "invite_file") if values[path]]
+    if values["init_from"] and not values["init"]:
+        diagnostics.problem(merged.origin("init_from"), "init_from is for the first server: add -server -init")
+    if values["tls.grpc.use_auto_cert"] and not values["auto_encrypt.tls"]:
+        diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), "tls.grpc.use_auto_cert is not used without auto_encrypt.tls")
+    if len(asked) > 1:
+        diagnostics.problem(merged.origin(asked[1]), f"{asked[1]} contradicts {asked[0]}: leave one of them out")
+    if is_dev or not values["data_dir"]:
+        for path in (*asked, *(("auto_encrypt.tls",) if values["auto_encrypt.tls"] else ())):
+            diagnostics.problem(merged.origin(path), f"{path} keeps a certificate in the data folder: add -data-dir, and leave -dev out")
+            diagnostics.bad_paths.add(path)
+        return Admitted()
+    folder = AdmissionFolder(own_folder(values["data_dir"]))
+    try:
+        papers = folder.read_papers()
+    except RostraError as error:
+        diagnostics.problem(merged.origin("data_dir"), str(error))
+        return Admitted()
+    if papers is None and not asked:
+        return _auto_encrypt(merged, folder, diagnostics)
+    invite = _invitation(merged, papers, folder, diagnostics)
+    if papers is None and values["init"] and not values["server"]:
+        diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
+    for path, value in _fixed(papers, invite, folder).items():
+        _fix(merged, path, value, diagnostics)
+    for path, value in _implied(papers, folder, is_server=values["server"]).items():
+        if path not in merged.given:
+            _give(merged, path, value)
+    if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
+        diagnostics.problem(merged.origin("primary_datacenter"), "a cluster with -init and -invite has one datacenter")
+    extra = {"admission.is_on": True, f"{AGENTS}.renews_itself": True, "join.retry_join": papers.servers if papers else ()}
+    return Admitted(extra, founds=papers.is_first and not papers.servers if papers else values["init"])
+
+
+def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder) -> dict[str, Value]:
+    """The settings that no source may change."""
+    fixed: dict[str, Value] = {
+        f"{AGENTS}.ca_file": str(folder.authority),
+        f"{AGENTS}.ca_path": "",
+        f"{AGENTS}.cert_file": str(folder.certificate),
+        f"{AGENTS}.key_file": str(folder.key),
+        f"{AGENTS}.verify_incoming": True,
+        f"{AGENTS}.verify_server_hostname": True,
+        "acl.enabled": True,
+        "encrypt": "",
+        "disable_keyring_file": False,
+        "bootstrap": False,
+        "bootstrap_expect": 0,
+        "consensus_engine": "raft",
+    }
+    if papers is not None:
+        return fixed | {"server": papers.is_server, "node_name": papers.node, "datacenter": papers.datacenter, "domain": papers.domain}
+    if invite is not None:
+        return fixed | {"server": invite.for_servers, "datacenter": invite.datacenter, "domain": invite.domain}
+    return fixed
+
+
+def _implied(papers: Papers | None, folder: AdmissionFolder, *, is_server: bool) -> dict[str, Value]:
+    """The defaults of an admitted node."""
+    implied: dict[str, Value] = {"acl.default_policy": "deny", "datacenter": "dc1"}
+    if is_server:
+        implied["backup.to"] = str(folder.data / "backups")
+    if papers is not None:
+        implied |= {"acl.tokens.agent": papers.token, "acl.tokens.dns": papers.token}
+    if papers is not None and is_server and papers.is_first:
+        implied["acl.tokens.initial_management"] = folder.admin_token()
+    return implied
+
+
+def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> Invite | None:
+    """Reads the invitation. An admitted node needs none, so it only refuses one of another cluster."""
+    path = "invite" if merged.values["invite"] else "invite_file"
+    if not (text := merged.values[path]):
+        return None
+    try:
+        if path == "invite_file":
+            text = _text_of(Path(text))
+        invite = read_invitation(text)
+    except (OSError, RostraError) as error:
+        if papers is None:
+            diagnostics.problem(merged.origin(path), f"{error.filename}: {error.strerror}" if isinstance(error, OSError) else str(error))
+        return None
+    if papers is None:
+        merged.derive("invite", text, merged.origins[path])
+    elif invite.fingerprint != papers.fingerprint:
+        diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data folder")
+    return invite
+
+
+def _text_of(path: Path) -> str:
+    with path.open("rb") as file:
+        try:
+            return decode(file.read(65536))
+        except ValueError as error:
+            raise BadRequest(f"this is no invitation: {path} is {error}") from None
+
+
+def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
+    if path in merged.given and _plain(path, merged.values[path]) != _plain(path, value):
+        problem = f"leave {path} out: with -init or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
+        if path == "server":
+            problem = f"this node is invited as a {'server' if value else 'client'}: rostra invite -server makes invitations for servers"
+        diagnostics.problem(merged.origin(path), problem)
+    _give(merged, path, value)
+
+
+def _plain(path: str, value: Value) -> Value:
+    return value.lower().removesuffix(".") if path in ("datacenter", "domain") else value
+
+
+def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None:
+    merged.derive(path, value, origin)
+    merged.given.add(path)
+
+
+def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnostics) -> Admitted:
+    """A client gets its certificate from a server. As in Consul, HTTPS has it too, unless it has one of its own."""
+    values = merged.values
+    if not values["auto_encrypt.tls"]:
+        return Admitted()
+    if values["server"]:
+        diagnostics.problem(merged.origin("auto_encrypt.tls"), "auto_encrypt.tls is for clients: a server has allow_tls and a certificate")
+        return Admitted()
+    for text in values["auto_encrypt.ip_san"]:
+        try:
+            ip_address(text)
+        except ValueError:
+            diagnostics.problem(merged.origin("auto_encrypt.ip_san"), f"auto_encrypt.ip_san: {shown(text)} is not an IP address")
+    sections = [AGENTS]
+    if values["ports.https"] > 0 and not any(values[f"{prefix}cert_file"] for prefix in ("tls.https.", "tls.defaults.", "")):
+        sections.append("tls.https")
+    if values["tls.grpc.use_auto_cert"] and not any(values[f"{prefix}cert_file"] for prefix in ("tls.grpc.", "tls.defaults.", "")):
+        sections.append("tls.grpc")
+    for section in sections:
+        _give(merged, f"{section}.cert_file", str(folder.certificate), merged.origins["auto_encrypt.tls"])
+        _give(merged, f"{section}.key_file", str(folder.key), merged.origins["auto_encrypt.tls"])
+    return Admitted({f"{section}.renews_itself": True for section in sections})
+
+
+def settle_issuing(merged: Merged, admitted: Admitted, diagnostics: Diagnostics) -> dict[str, Value]:
+    """Decides whether this node issues certificates. Must run after ``settle_tls``."""
+    values, path = merged.values, "auto_encrypt.allow_tls"
+    if admitted.founds is not None:
+        return {"admission.issues": values["server"]}
+    if not values[path]:
+        return {}
+    if not (values["server"] and values[f"{AGENTS}.cert_file"] and values["data_dir"]):
+        diagnostics.ignore(merged.origin(path), f"{path} has no effect: it is for a server with a data folder and a certificate")
+        return {}
+    if not values["acl.enabled"]:
+        diagnostics.warn(merged.origin(path), "without access control, anyone who can connect to ports.admission gets a certificate")
+    return {"admission.issues": True, f"{AGENTS}.client_authorities": str(AdmissionFolder(values["data_dir"]).client_authorities)}

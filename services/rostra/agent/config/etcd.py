@@ -1,0 +1,75 @@
+"""Rules for ``consensus_engine`` and the ``etcd`` block."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rostra.agent.config.merged import Merged
+from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.values import shown, without_scheme
+
+PORT: Final = 2379
+TOGETHER: Final = (("cert_file", "key_file"), ("user", "password_file"))
+ONLY_RAFT: Final = (
+    "bootstrap",
+    "bootstrap_expect",
+    "performance.raft_multiplier",
+    "autopilot.cleanup_dead_servers",
+    "autopilot.min_quorum",
+    "autopilot.server_stabilization_time",
+)
+"""Settings of the built-in Raft. The log on etcd has no members to choose, and etcd has timeouts of its own."""
+
+
+def is_on_etcd(merged: Merged) -> bool:
+    """Whether this process keeps the log on etcd."""
+    return merged.values["consensus_engine"] == "etcd" and "consensus" in merged.values["roles"]
+
+
+def settle_etcd(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Checks the settings in a process with the consensus role. Other processes do not use them."""
+    given = [path for path in merged.values if path.startswith("etcd.") and merged.values[path]]
+    if "consensus" not in merged.values["roles"]:
+        return
+    if not is_on_etcd(merged):
+        if given and "consensus_engine" not in diagnostics.bad_paths:
+            diagnostics.problem(merged.origin(given[0]), f"{given[0]} is for a log on etcd: add -consensus-engine=etcd")
+        return
+    _settle_endpoints(merged, diagnostics)
+    prefix = merged.values["etcd.prefix"]
+    if prefix and not prefix.strip("/"):
+        diagnostics.problem(merged.origin("etcd.prefix"), f"etcd.prefix: {shown(prefix)} has no name, as in /rostra/dc1/")
+    elif prefix:
+        merged.derive("etcd.prefix", prefix.rstrip("/") + "/", merged.origins["etcd.prefix"])
+    for names in TOGETHER:
+        for name, other in (names, names[::-1]):
+            if merged.values[f"etcd.{name}"] and not merged.values[f"etcd.{other}"]:
+                diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} needs etcd.{other} too")
+    if merged.values["etcd.cert_file"] and not merged.values["etcd.ca_file"]:
+        diagnostics.problem(merged.origin("etcd.cert_file"), "etcd.cert_file needs etcd.ca_file, which switches on TLS")
+    if unused := [path for path in ONLY_RAFT if path in merged.given]:
+        diagnostics.warn(merged.origin("consensus_engine"), f"{', '.join(unused)}: no effect, because the log is on etcd")
+
+
+def _settle_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:
+    path = "etcd.endpoints"
+    endpoints = merged.values[path]
+    if not endpoints and path not in diagnostics.bad_paths and not diagnostics.is_partial:
+        diagnostics.problem(merged.origin(path), "a log on etcd needs the addresses of the etcd members: add -etcd-endpoint=HOST:PORT")
+    if merged.values["etcd.ca_file"]:
+        wrong, problem = "http://", "is without TLS, but etcd.ca_file switches it on: write https://"
+    else:
+        wrong, problem = "https://", "needs etcd.ca_file, which switches on TLS"
+    for endpoint in endpoints:
+        if endpoint.startswith(wrong):
+            diagnostics.problem(merged.origin(path), f"{path}: {shown(endpoint)} {problem}")
+    merged.derive(path, tuple(dict.fromkeys(_with_port(without_scheme(each)) for each in endpoints)), merged.origins[path])
+
+
+def _with_port(endpoint: str) -> str:
+    """Adds etcd's port to ``host``, ``::1`` or ``[::1]`` without one."""
+    if endpoint.endswith("]"):
+        return f"{endpoint}:{PORT}"
+    if endpoint.startswith("[") or endpoint.count(":") == 1:
+        return endpoint
+    return f"[{endpoint}]:{PORT}" if ":" in endpoint else f"{endpoint}:{PORT}"

@@ -1,0 +1,92 @@
+"""``rostra agent -h``: every flag with what it does, its default, its configuration key and its variable; those without effect last.
+``rostra ROLE -h``: the same for the flags that the role uses."""
+
+from __future__ import annotations
+
+import textwrap
+from fnmatch import fnmatchcase
+from typing import Final
+
+from rostra.agent.config.key import Key, Kind, Support
+from rostra.agent.config.keys import GROUPS
+from rostra.agent.config.values import render
+from rostra.common.terminal import width
+
+WIDTH = 100
+"""Of help that goes to a file; on a terminal it is as wide as that."""
+_INDENT = " " * 6
+_SUPPORT = {Support.HARMLESS: "No effect in this version", Support.REFUSED: "Not in this version"}
+_PLACEHOLDERS = {
+    Kind.INT: "number",
+    Kind.MAP: "key:value",
+    Kind.NETWORKS: "network",
+    Kind.HOSTS: "address",
+    Kind.ADDRESSES: "addresses",
+    Kind.STRINGS: "value",
+    Kind.STRING: "value",
+    Kind.GOSSIP_KEY: "value",
+    Kind.TARGETS: "address",
+}
+
+_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* grpc-addr metrics-addr log-* syslog pid-file"
+_OF_ROLE: Final = {
+    "gossip": "node* datacenter server server-port bootstrap* retry-* join* rejoin bind advertise* serf-* encrypt *-keyring-file init-from",
+    "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",
+    "catalog": "gossip consensus observer *-query-time admission-port backup-to",
+    "local": "gossip consensus catalog node-meta server-port enable-*-checks check_output_max_size",
+    "dns": "gossip catalog client dns-* *domain recursor",
+    "gateway": "gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
+}
+"""Patterns for the flags that each role uses."""
+
+
+def help_text(role: str | None = None) -> str:
+    """The whole text, for the agent or for one role. It is as wide as the terminal."""
+    groups = [(title, [key for key in rows if key.flags and key.support is Support.WORKS]) for title, rows in GROUPS]
+    idle = [key for _, rows in GROUPS for key in rows if key.flags and key.support is not Support.WORKS]
+    if role is None:
+        groups.append(("Consul's flags that have no effect here, or are refused", idle))
+    else:
+        used = f"{_OF_ALL} {_OF_ROLE[role]}".split()
+        groups = [(title, [key for key in keys if any(fnmatchcase(key.flags[0], each) for each in used)]) for title, keys in groups]
+    sections = ["\n\n".join([title, *map(_entry, keys)]) for title, keys in groups if keys]
+    return "\n\n\n".join([_introduction(role), *sections]) + "\n"
+
+
+def _introduction(role: str | None) -> str:
+    command = f"rostra {role or 'agent'}"
+    paragraphs = (
+        f"Runs the agent until it is interrupted. To try it: {command} -dev"
+        if role is None
+        else f"Runs the role {role} alone until it is interrupted, beside the other roles of its node, which use the same data folder: "
+        f"{command} -data-dir data. These are the flags that it uses. It accepts all that rostra agent -h shows, except -roles.",
+        "A flag is written -flag value, -flag=value or --flag=value. The later of these wins, and lists add up: defaults, configuration "
+        "files, environment variables (ROSTRA_ and the key), flags, -hcl. rostra validate shows what comes of it.",
+    )
+    return "\n\n".join([f"Usage: {command} [flags]", *(textwrap.fill(text, width(WIDTH)) for text in paragraphs)])
+
+
+def _entry(key: Key) -> str:
+    """One flag: how it is written, what it does, whether it does it yet, and where else it can be set."""
+    value = "" if key.kind is Kind.BOOL else f" <{_PLACEHOLDERS.get(key.kind, key.kind.value)}>"
+    sentences = [key.help]
+    if key.deprecated:
+        sentences.append(f"Deprecated: use {key.deprecated}.")
+    if key.support is not Support.WORKS:
+        sentences.append(f"{_SUPPORT[key.support]}{': ' + key.note if key.note else ''}.")
+    facts = [
+        f"default {default_text(key) or 'none'}{f' ({key.why})' if key.why else ''}",
+        f"key {key.path or 'none'}",
+        f"env {key.variable or 'none'}",
+    ]
+    return "\n".join([f"  -{key.flags[0]}{value}", *_filled(" ".join(sentences)), *_filled(" | ".join(facts))])
+
+
+def default_text(key: Key) -> str:
+    """What holds where nobody says otherwise; empty for nothing."""
+    text = "" if key.default is None else render(key, key.default)
+    return text if key.dev is None else f"{text or 'none'}, with -dev {render(key, key.dev)}"
+
+
+def _filled(text: str) -> list[str]:
+    return textwrap.wrap(text, width(WIDTH), initial_indent=_INDENT, subsequent_indent=_INDENT, break_on_hyphens=False)

@@ -1,0 +1,206 @@
+"""Builds ``Settings``: reads arguments, variables and files, merges them with the defaults, derives the rest, reports all problems."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from rostra.agent.config.access import settle_access
+from rostra.agent.config.admission import settle_admission, settle_issuing
+from rostra.agent.config.audit import settle_audit
+from rostra.agent.config.console import settle_console
+from rostra.agent.config.etcd import settle_etcd
+from rostra.agent.config.files import READERS, list_files, read_files, read_fragments
+from rostra.agent.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
+from rostra.agent.config.key import Value
+from rostra.agent.config.keys import FLAGS, SETTINGS
+from rostra.agent.config.machine import Machine, this_machine
+from rostra.agent.config.merged import Merged, merge
+from rostra.agent.config.network import settle_addresses
+from rostra.agent.config.public_grpc import settle_public_grpc
+from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.roles import check_doors, settle_roles, settle_upstreams
+from rostra.agent.config.rules import (
+    check_backups,
+    check_look_ups,
+    check_telemetry,
+    check_web_origins,
+    settle_data_dir,
+    settle_domains,
+    settle_http_timeouts,
+    settle_identity,
+    settle_server,
+    settle_watches,
+)
+from rostra.agent.config.settings import Settings
+from rostra.agent.config.tls import check_grpc_protocol, settle_tls, warn_of_plaintext
+from rostra.agent.config.values import ALL_ROLES, from_text, shown
+from rostra.errors import ConfigError
+
+HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S = 1.0, 1.0  # times raft_multiplier, as Consul documents it
+DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S = 0.035, 0.052  # measured on Consul 1.8.7: a leader after about 60 ms
+
+
+class Loaded(msgspec.Struct, frozen=True):
+    """The settings and the warnings. ``values`` and ``origins`` have the effective value and the source of each setting by its path."""
+
+    settings: Settings
+    warnings: tuple[str, ...]
+    values: Mapping[str, Value]
+    origins: Mapping[str, str]
+    given: frozenset[str]
+    """Paths that a source has set. The other values are defaults or derived."""
+
+
+class Review(msgspec.Struct, frozen=True):
+    """Everything that can be said about a configuration, whether an agent would start with it or not."""
+
+    loaded: Loaded | None
+    """None if there are problems."""
+    problems: tuple[str, ...]
+    warnings: tuple[str, ...]
+    no_effect: tuple[str, ...]
+    """Those of the warnings that say that a setting does nothing."""
+    values: Mapping[str, Value]
+    """The effective values by path. A setting with a problem has its default."""
+    given: frozenset[str]
+    """The paths that a file, variable or flag sets."""
+
+
+def load(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Loaded:
+    """Returns the settings for an agent, or for a single role if ``role`` is set. ``argv`` has the arguments of the command.
+
+    Precedence, lowest first: defaults, changes by ``-dev``, files and folders in the order of the command line, variables, flags, and the
+    fragments of ``-hcl``, which override everything in Consul too. Raises ``ConfigError`` with all problems. ``machine`` provides host name
+    and addresses; the default is this machine, and tests pass another one.
+    """
+    found = review(argv, environ, role=role, machine=machine)
+    if found.loaded is None:
+        raise ConfigError(found.problems)
+    return found.loaded
+
+
+def review(argv: Sequence[str], environ: Mapping[str, str], *, role: str | None = None, machine: Machine | None = None) -> Review:
+    """Like ``load``, but returns the problems, together with the warnings."""
+    assert role is None or role in ALL_ROLES, role
+    diagnostics = Diagnostics()
+    is_dev = _read(argv, environ, diagnostics)
+    merged = merge(diagnostics.values, is_dev=is_dev)
+    extra = _settle(merged, role, machine or this_machine(), diagnostics, is_dev=is_dev)
+    warnings, no_effect = tuple(diagnostics.warnings), tuple(diagnostics.no_effect)
+    given = frozenset(merged.given)
+    if diagnostics.problems:
+        return Review(None, (*diagnostics.problems, *diagnostics.unread), warnings, no_effect, merged.values, given)
+    settings = msgspec.convert(_nested(merged, extra), Settings)
+    return Review(Loaded(settings, warnings, merged.values, merged.origins, given), (), warnings, no_effect, merged.values, given)
+
+
+def source_files(argv: Sequence[str], environ: Mapping[str, str]) -> list[Path]:
+    """Returns the files that ``load`` would read now."""
+    ignored = Diagnostics()
+    sources = [*split_variables(environ, ignored)[0], *split_flags(argv, ignored)]
+    return [file for _, file in list_files(sources, "".join(values_of(sources, "config-format")[-1:]), ignored)]
+
+
+def _read(argv: Sequence[str], environ: Mapping[str, str], diagnostics: Diagnostics) -> bool:
+    """Reads all sources in order of precedence. Returns whether ``-dev`` is set."""
+    flags = split_flags(argv, diagnostics)
+    sources, variables = split_variables(environ, diagnostics)
+    sources += flags
+    is_dev = False
+    for source in sources:
+        if source.key is FLAGS["dev"]:
+            try:
+                is_dev = from_text(source.key, source.text)
+            except ValueError as error:
+                diagnostics.problem(source.name, str(error))
+    config_format = "".join(values_of(sources, "config-format")[-1:])
+    if config_format not in ("", *READERS):
+        diagnostics.problem("-config-format", f"{shown(config_format)} is not one of {', '.join(READERS)}")
+        config_format = ""
+    read_files(sources, config_format, diagnostics)
+    read_variables(variables, diagnostics)
+    read_flags(flags, diagnostics)
+    read_fragments(values_of(flags, "hcl"), diagnostics)
+    return is_dev
+
+
+def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Diagnostics, *, is_dev: bool) -> dict[str, Value]:
+    """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
+    admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
+    settle_roles(merged, role, diagnostics)
+    settle_etcd(merged, diagnostics)
+    settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
+    voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
+    by_gossip = settle_upstreams(merged, role, diagnostics)
+    check_doors(merged, role, diagnostics, is_dev=is_dev)
+    settle_identity(merged, machine, diagnostics)
+    settle_domains(merged, diagnostics)
+    check_web_origins(merged, diagnostics)
+    check_look_ups(merged, diagnostics)
+    check_backups(merged, diagnostics)
+    check_telemetry(merged, diagnostics)
+    settle_http_timeouts(merged)
+    settle_console(merged, diagnostics)
+    tagged = settle_addresses(merged, machine, diagnostics)
+    settle_tls(merged, diagnostics)
+    public_grpc = settle_public_grpc(merged, diagnostics)
+    check_grpc_protocol(merged, diagnostics)
+    settle_access(merged, diagnostics)
+    warn_of_plaintext(merged, diagnostics)
+    _check_ids(merged, diagnostics)
+    multiplier = merged.values["performance.raft_multiplier"]
+    heartbeat, election = (DEV_HEARTBEAT_TIMEOUT_S, DEV_ELECTION_TIMEOUT_S) if is_dev else (HEARTBEAT_TIMEOUT_S, ELECTION_TIMEOUT_S)
+    return {
+        "dev": is_dev,
+        "ports.unasked": tuple(name for name in ("dns", "http", "grpc") if f"ports.{name}" not in merged.given),
+        "server.voters_expected": voters_expected,
+        "server.heartbeat_timeout_s": heartbeat * multiplier,
+        "server.election_timeout_s": election * multiplier,
+        "roles.catalog_by_gossip": by_gossip,
+        "addresses.tagged": tagged,
+        "watches": settle_watches(merged, diagnostics),
+        **public_grpc,
+        **admitted.extra,
+        **settle_issuing(merged, admitted, diagnostics),
+        **settle_audit(merged, diagnostics),
+    }
+
+
+def _check_ids(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports duplicate IDs. Otherwise the later service or check would replace the earlier one, and a service could lose its check."""
+    seen: set[tuple[str, object]] = set()
+
+    def see(what: str, name: object, path: str) -> None:
+        if name and (what, name) in seen:
+            diagnostics.problem(merged.origins[path], f"the {what} ID {shown(name)} is defined twice")
+        seen.add((what, name))
+
+    for path in ("service", "services"):
+        for service in merged.values[path]:
+            see("service", service.get("id") or service.get("name"), path)
+            for check in service.get("checks", ()):
+                see("check", check.get("id"), path)
+    for path in ("check", "checks"):
+        for check in merged.values[path]:
+            see("check", check.get("id") or check.get("name"), path)
+
+
+def _nested(merged: Merged, extra: Mapping[str, Value]) -> dict[str, Any]:
+    """Returns all values as nested tables for ``Settings``. Joins the lists of two keys with one path (``service`` and ``services``)."""
+    by_field: dict[str, Value] = dict(extra)
+    for path, key in SETTINGS.items():
+        if key.field:
+            value = merged.values[path]
+            by_field[key.field] = by_field[key.field] + value if key.field in by_field else value
+    nested: dict[str, Any] = {}
+    for field, value in by_field.items():
+        *groups, name = field.split(".")
+        table = nested
+        for group in groups:
+            table = table.setdefault(group, {})
+        table[name] = value
+    return nested

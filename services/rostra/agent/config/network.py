@@ -1,0 +1,222 @@
+"""Rules for addresses and ports: expands templates, derives defaults and advertised addresses, reports conflicts between doors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import ip_address, ip_network
+
+from rostra.agent.config.key import Key, Kind, Value
+from rostra.agent.config.keys import SETTINGS
+from rostra.agent.config.machine import Machine, is_unspecified
+from rostra.agent.config.merged import Merged
+from rostra.agent.config.raw_values import Diagnostics
+from rostra.agent.config.settings import Settings
+from rostra.agent.config.templates import fill_in
+from rostra.agent.config.values import from_text, is_template
+from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
+from rostra.common.model.identity import Identity
+
+_TCP_DOORS = (
+    ("dns", "dns", "addresses.dns"),
+    ("dns_tls", "dns", "addresses.dns"),
+    ("http", "gateway", "addresses.http"),
+    ("https", "gateway", "addresses.https"),
+    ("grpc", "gateway", "addresses.grpc"),
+    ("server", "consensus", "bind_addr"),
+    ("serf_lan", "gossip", "serf_lan"),
+    ("serf_wan", "gossip", "serf_wan"),
+)
+"""Port, the role that listens on it, and the path of its addresses."""
+_TAGGED = {
+    "lan_ipv4": "advertise_addr_ipv4",
+    "lan_ipv6": "advertise_addr_ipv6",
+    "wan_ipv4": "advertise_addr_wan_ipv4",
+    "wan_ipv6": "advertise_addr_wan_ipv6",
+}
+
+
+def settle_addresses(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> dict[str, str]:
+    """Applies all rules for addresses, in the order in which they depend on each other. Returns ``Addresses.tagged``."""
+    _fill_templates(merged, machine, diagnostics)
+    values = merged.values
+    for path in ("serf_lan", "serf_wan"):
+        if not values[path]:
+            merged.derive(path, values["bind_addr"], merged.origins["bind_addr"])
+    if not values["client_addr"]:
+        merged.derive("client_addr", SETTINGS["client_addr"].default, "default")
+    for path in ("addresses.dns", "addresses.http", "addresses.https", "addresses.grpc"):
+        if not values[path]:
+            merged.derive(path, values["client_addr"], merged.origins["client_addr"])
+    tagged = _tagged(merged, diagnostics)
+    if "gossip" in values["roles"]:
+        _settle_advertised(merged, machine, diagnostics)
+        _warn_of_other_version(merged, machine, diagnostics)
+    _settle_writers(merged)
+    _check_ports(merged, diagnostics)
+    _check_sockets(merged, diagnostics)
+    return tagged
+
+
+def host_for_agents(bind: str, settings: Settings, identity: Identity) -> str:
+    """The address that a port for other agents listens on. ``0.0.0.0`` becomes ``::``, which is both IP versions for these ports, only if
+    the node advertises an IPv6 address. ``identity`` may come from gossip in another process."""
+    advertised = (identity.address, identity.wan_address, *settings.addresses.tagged.values())
+    return ALL_IPV6 if bind == ALL_IPV4 and any(":" in address for address in advertised) and has_ipv6() else bind
+
+
+def _fill_templates(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    for path, key in SETTINGS.items():
+        if key.kind not in (Kind.ADDRESS, Kind.ADDRESSES, Kind.HOSTS):
+            continue
+        value, origin = merged.values[path], merged.origin(path)
+        if key.kind is Kind.ADDRESS:
+            if is_template(value):
+                merged.derive(path, _filled(key, value, origin, machine, diagnostics), merged.origins[path])
+        elif any(map(is_template, value)):
+            parts = [_filled(key, item, origin, machine, diagnostics) if is_template(item) else (item,) for item in value]
+            merged.derive(path, tuple(dict.fromkeys(one for part in parts for one in part)), merged.origins[path])
+
+
+def _filled(key: Key, template: str, origin: str, machine: Machine, diagnostics: Diagnostics) -> Value:
+    """Returns the value of a template. As in Consul, a template without a matching address counts as not set, with a warning; for
+    ``bind_addr`` it is a problem."""
+    try:
+        text, empty = fill_in(template, machine)
+        if not text and key.path == "bind_addr":
+            raise ValueError(f"{template.strip()}: this machine has no such address")
+        for action in empty:
+            diagnostics.warn(origin, f"{key.path}: {action}: this machine has no such address")
+        if key.kind is not Kind.HOSTS:
+            return from_text(key, text)
+        return tuple(host for part in text.split() for host in from_text(key, part))
+    except ValueError as error:
+        diagnostics.problem(origin, f"{key.path}: {error}")
+        diagnostics.bad_paths.add(key.path)
+        return key.default
+
+
+def _tagged(merged: Merged, diagnostics: Diagnostics) -> dict[str, str]:
+    """The addresses that are given for one IP version. That of the LAN counts for the WAN too, unless the WAN has one of that version."""
+    values = merged.values
+    tagged = {}
+    for tag, path in _TAGGED.items():
+        if not (address := values[path]):
+            continue
+        if (":" in address) != path.endswith("ipv6"):
+            diagnostics.problem(merged.origin(path), f"{path}: {address} is an address of the other IP version")
+        elif not is_unspecified(address):
+            tagged[tag] = address
+    wan = values["advertise_addr_wan"]
+    for version in ("ipv4", "ipv6"):
+        if f"lan_{version}" in tagged and not (wan and (":" in wan) == (version == "ipv6")):
+            tagged.setdefault(f"wan_{version}", tagged[f"lan_{version}"])
+    return tagged
+
+
+def _warn_of_other_version(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Warns if gossip cannot listen on the IP version of its advertised address. That is no problem, because a gateway may translate."""
+    values = merged.values
+    has_wan = values["server"] and values["ports.serf_wan"] > 0 and values["advertise_addr_wan"] != values["advertise_addr"]
+    for path, listens in (("advertise_addr", "serf_lan"), *([("advertise_addr_wan", "serf_wan")] if has_wan else [])):
+        address, bind = values[path], values[listens]
+        if not address or is_unspecified(address):
+            continue
+        if not is_unspecified(bind) and (":" in bind) != (":" in address):
+            reason = f"gossip listens only on {bind}; set bind_addr to 0.0.0.0 for both IP versions"
+        elif ":" in address and is_unspecified(bind) and not any(":" in one.address for one in machine.addresses):
+            reason = "this machine has no IPv6 address"
+        else:
+            continue
+        diagnostics.warn(merged.origin(path), f"{path}: other nodes cannot reach this one at {address}: {reason}")
+
+
+def _settle_writers(merged: Merged) -> None:
+    """With ``0.0.0.0``, a program that connects to ``localhost`` may come from ``::1``. It may write if ``127.0.0.1`` may."""
+    path, values = "http_config.allow_write_http_from", merged.values
+    ipv4, ipv6 = (any(ip_address(own) in ip_network(network) for network in values[path]) for own in ("127.0.0.1", "::1"))
+    if ipv4 and not ipv6 and any(implies_ipv6(values[f"addresses.{door}"]) for door in ("http", "https", "grpc")):
+        merged.derive(path, (*values[path], "::1/128"), merged.origins[path])
+
+
+def _settle_advertised(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    values, bind = merged.values, merged.values["bind_addr"]
+    families = ("ipv6", "ipv4") if ":" in bind else ("ipv4", "ipv6")
+    by_family = [f"advertise_addr_{family}" for family in families]
+    wan_by_family = [f"advertise_addr_wan_{family}" for family in families]
+    source = next((path for path in ("advertise_addr", *by_family) if values[path]), "")
+    if source:
+        merged.derive("advertise_addr", values[source], merged.origins[source])
+    elif not is_unspecified(bind):
+        merged.derive("advertise_addr", bind, merged.origins["bind_addr"])
+    elif not {"bind_addr", "advertise_addr", *by_family} & diagnostics.bad_paths and not diagnostics.is_partial:
+        _choose_private(merged, machine, diagnostics)
+    if not values["advertise_addr_wan"]:
+        source = next((path for path in wan_by_family if values[path]), "advertise_addr")
+        merged.derive("advertise_addr_wan", values[source], merged.origins[source])
+    for path in ("advertise_addr", "advertise_addr_wan"):
+        if values[path] and is_unspecified(values[path]):
+            diagnostics.problem(merged.origin(path), f"{path}: {values[path]} is not an address that other nodes can reach")
+
+
+def _choose_private(merged: Merged, machine: Machine, diagnostics: Diagnostics) -> None:
+    """Advertises the only private address, or else with the bind address ``::`` the only IPv6 address. If there are several or none, the
+    operator must choose."""
+    private, kind = machine.private(), "private"
+    of_ipv6 = machine.ipv6() if ":" in merged.values["bind_addr"] else ()
+    if of_ipv6 and len(private) != 1:
+        private, kind = of_ipv6, "IPv6"
+    elif of_ipv6 and private != of_ipv6:
+        diagnostics.warn(merged.origin("bind_addr"), f"the private address {private[0].address} is advertised: set advertise_addr for "
+                         f"another, such as {of_ipv6[0].address}")  # fmt: skip
+    if len(private) == 1:
+        merged.derive("advertise_addr", private[0].address, f"{kind} address of {private[0].interface}")
+        return
+    if private:
+        listed = ", ".join(f"{one.address} ({one.interface})" for one in private)
+        diagnostics.problem("-advertise", f"this machine has several {kind} addresses, {listed}: choose one with -advertise or -bind")
+    else:
+        diagnostics.problem("-advertise", "this machine has no private address: give the address for others with -advertise or -bind")
+
+
+def _check_sockets(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports two doors on the same unix socket, and an unknown owner of the sockets."""
+    doors = [(f"addresses.{name}", one) for name in ("dns", "http", "https", "grpc") if f"addresses.{name}" in merged.given
+             for one in merged.values[f"addresses.{name}"] if one.startswith(UNIX)]  # fmt: skip
+    owners: dict[str, str] = {}
+    for path, socket in doors:
+        if owners.setdefault(socket, path) != path:
+            diagnostics.problem(merged.origin(path), f"{owners[socket]} and {path} are both at {socket}")
+    if doors:
+        try:
+            Ownership.of(*(merged.values[f"unix_sockets.{name}"] for name in ("user", "group", "mode")))
+        except ValueError as error:
+            diagnostics.problem(merged.origin(f"unix_sockets.{str(error).partition(':')[0]}"), f"unix_sockets.{error}")
+
+
+def _check_ports(merged: Merged, diagnostics: Diagnostics) -> None:
+    """Reports two TCP doors of this process with the same address and port."""
+    doors = [(f"ports.{name}", merged.values[f"ports.{name}"], _listed(merged.values[path])) for name, role, path in _TCP_DOORS
+             if role in merged.values["roles"]]  # fmt: skip
+    for position, (path, port, addresses) in enumerate(doors):
+        for other_path, other_port, other_addresses in doors[:position]:
+            if port == other_port and port > 0 and (shared := _shared(addresses, other_addresses)):
+                culprit = path if path in merged.given or other_path not in merged.given else other_path
+                diagnostics.problem(merged.origin(culprit), f"{other_path} and {path} are both {port} on {shared}")
+
+
+def _listed(value: str | tuple[str, ...]) -> tuple[str, ...]:
+    return (value,) if isinstance(value, str) else value
+
+
+def _shared(addresses: tuple[str, ...], others: tuple[str, ...]) -> str:
+    """Returns an IP address on which both listen, or an empty string. An unspecified address includes all others."""
+    return next((address for address in _overlaps(addresses, others) if not address.startswith(UNIX)), "")
+
+
+def _overlaps(addresses: tuple[str, ...], others: tuple[str, ...]) -> Iterator[str]:
+    for one in addresses:
+        for other in others:
+            if one == other or is_unspecified(other):
+                yield one
+            elif is_unspecified(one):
+                yield other

@@ -1,0 +1,124 @@
+"""Rows for services and checks in files, DNS, and queries."""
+
+from __future__ import annotations
+
+from rostra.agent.config.key import Key, Kind, Support
+from rostra.common.model.addresses import NOT_PUBLIC_NETWORKS
+
+WORKS, HARMLESS, REFUSED = Support.WORKS, Support.HARMLESS, Support.REFUSED
+STRING, BOOL, INT, DURATION, STRINGS = Kind.STRING, Kind.BOOL, Kind.INT, Kind.DURATION, Kind.STRINGS
+
+OWN_CACHE = "answers always come from the agent's own view, kept fresh by the servers"
+STREAMS = "watches always stream"
+
+QUIRKS = {
+    "all_critical_nxdomain": "a service or prepared query without a healthy instance gives NXDOMAIN.",
+    "empty_names_nxdomain": "names that only have other names below them, the apex and ns give NXDOMAIN.",
+    "node_nodata_without_soa": "the answer for a node without a record of the requested type has no SOA.",
+    "apex_records_everywhere": "SOA and NS queries for any name give the records of the apex.",
+    "address_of_any_type": "a name under addr gives its address, and a reverse name its name, for every query type.",
+    "txt_gives_addresses": "a TXT query for a service gives its addresses.",
+    "primary_domain_only": "names within answers are always in the primary domain, even if the query used the alternative one.",
+    "repeated_additional": "the address of a node with several instances is repeated for each of them.",
+    "unknown_reverse_servfail": "a reverse query for an unknown address gives SERVFAIL, and RA is set.",
+    "alias_ttl": "the target records of a service's CNAME have the TTL of the CNAME.",
+    "alias_addresses": "a CNAME within the domains is followed by A records, for every query type.",
+    "lenient_questions": "queries with a class other than IN or an EDNS version other than 0 get a normal answer.",
+}
+"""Deviations of Consul from the RFCs; docs/reference/differences.md names the RFCs."""
+
+DISCOVERY = (
+    Key(WORKS, "service", Kind.DEFINITIONS, (), "A service of this node.", field="discovery.services", reloadable=True),
+    Key(WORKS, "services", Kind.DEFINITIONS, (), "Services of this node.", field="discovery.services", reloadable=True),
+    Key(WORKS, "check", Kind.DEFINITIONS, (), "A check of this node.", field="discovery.checks", reloadable=True),
+    Key(WORKS, "checks", Kind.DEFINITIONS, (), "Checks of this node.", field="discovery.checks", reloadable=True),
+    Key(WORKS, "enable_script_checks", BOOL, False, "Run script checks from all sources, including the API.",
+        flags=("enable-script-checks",), field="discovery.enable_script_checks"),
+    Key(WORKS, "enable_local_script_checks", BOOL, False, "Run script checks from configuration files only.",
+        flags=("enable-local-script-checks",), field="discovery.enable_local_script_checks"),
+    Key(WORKS, "check_update_interval", DURATION, 300.0, "Delay of an update if only the output of a check changed.",
+        field="discovery.check_update_interval_s", zero=0.0),
+    Key(WORKS, "check_output_max_size", INT, 4096, "Bytes of a check's output that are stored; at most 65536.",
+        flags=("check_output_max_size",), field="discovery.check_output_max_size", minimum=1),
+    Key(WORKS, "discard_check_output", BOOL, False, "Do not store the output of checks.", field="discovery.discard_check_output",
+        reloadable=True),
+    Key(WORKS, "discovery_max_stale", DURATION, 0.0, "Reads of catalog and health that name no consistency are stale reads, until the "
+        "last contact with a leader is older than this; 0 for never.", field="queries.discovery_max_stale_s", minimum=0),
+    Key(WORKS, "watches", Kind.LIST, (), "Programs to run, or URLs to call, when a key, a service, a check or a node changes.",
+        reloadable=True),
+)  # fmt: skip
+
+DNS = (
+    Key(WORKS, "domain", STRING, "consul.", "Domain that DNS answers for.", flags=("domain",), field="dns.domain"),
+    Key(WORKS, "alt_domain", STRING, "", "Another domain that DNS answers for.", flags=("alt-domain",), field="dns.alt_domain"),
+    Key(WORKS, "recursors", Kind.HOSTS, (), "DNS server for queries about other domains; repeatable.", flags=("recursor",),
+        field="dns.recursors", reloadable=True),
+    Key(WORKS, "dns_config.allow_stale", BOOL, True, "Answer without asking the leader.", field="dns.allow_stale", reloadable=True),
+    Key(WORKS, "dns_config.max_stale", DURATION, 87600 * 3600.0, "Age of an answer above which the leader is asked.",
+        field="dns.max_stale_s", reloadable=True),
+    Key(WORKS, "dns_config.node_ttl", DURATION, 0.0, "TTL of answers about nodes.", field="dns.node_ttl_s", reloadable=True),
+    Key(WORKS, "dns_config.service_ttl", Kind.DURATIONS, {}, "TTL of answers by service: a name, a prefix with *, or *.",
+        field="dns.service_ttl_s", reloadable=True),
+    Key(WORKS, "dns_config.only_passing", BOOL, False, "Leave out instances in warning.", field="dns.only_passing", reloadable=True),
+    Key(WORKS, "dns_config.enable_truncate", BOOL, True, "Set TC when an answer over UDP did not fit.", field="dns.enable_truncate",
+        why="without TC, a client does not repeat the query over TCP: RFC 2181, section 9", reloadable=True),
+    Key(WORKS, "dns_config.udp_answer_limit", INT, 3, "Answers over UDP to a client without EDNS; 0 for no limit.",
+        field="dns.udp_answer_limit", minimum=0, reloadable=True),
+    Key(WORKS, "dns_config.a_record_limit", INT, 0, "A, AAAA and ANY answers on every transport; 0 for no limit.",
+        field="dns.a_record_limit", minimum=0, reloadable=True),
+    Key(WORKS, "dns_config.disable_compression", BOOL, False, "Write names in full.", field="dns.disable_compression",
+        reloadable=True),
+    Key(WORKS, "dns_config.enable_additional_node_meta_txt", BOOL, True, "Add node metadata as TXT to the answers.",
+        field="dns.enable_additional_node_meta_txt", reloadable=True),
+    Key(WORKS, "dns_config.nearest_first", BOOL, False, "Give the instances nearest to this agent first, by network coordinates.",
+        field="dns.nearest_first", reloadable=True),
+    Key(WORKS, "dns_config.soa.refresh", INT, 3600, "SOA refresh, seconds.", field="dns.soa.refresh_s", minimum=0, maximum=2**31 - 1,
+        reloadable=True),
+    Key(WORKS, "dns_config.soa.retry", INT, 600, "SOA retry, seconds.", field="dns.soa.retry_s", minimum=0, maximum=2**31 - 1,
+        reloadable=True),
+    Key(WORKS, "dns_config.soa.expire", INT, 86400, "SOA expire, seconds.", field="dns.soa.expire_s", minimum=0, maximum=2**31 - 1,
+        reloadable=True),
+    Key(WORKS, "dns_config.soa.min_ttl", INT, 0, "SOA minimum, seconds: how long resolvers keep a negative answer.",
+        field="dns.soa.min_ttl_s", minimum=0, maximum=2**31 - 1, reloadable=True),
+    Key(WORKS, "dns_config.recursor_timeout", DURATION, 2.0, "Time to wait for a recursor.", field="dns.recursor_timeout_s",
+        reloadable=True),
+    Key(WORKS, "dns_config.recursor_strategy", STRING, "sequential", "Order in which recursors are tried.",
+        field="dns.recursor_strategy", choices=("sequential", "random"), reloadable=True),
+    Key(WORKS, "dns_config.allow_recursion", Kind.NETWORKS, NOT_PUBLIC_NETWORKS, "Networks whose clients may use the recursors.",
+        field="dns.allow_recursion", why="Consul forwards queries from all clients, which makes it an open resolver", reloadable=True),
+    Key(WORKS, "dns_config.edns_size_max", INT, 65507, "Most bytes of an answer over UDP, even if the client allows more.",
+        field="dns.edns_size_max", minimum=512, maximum=65535, reloadable=True),
+    Key(WORKS, "dns_config.response_rate_limit", INT, 0, "Answers a second over UDP to one /24 or /56; 0 for no limit.",
+        field="dns.response_rate_limit", minimum=0, reloadable=True),
+    Key(WORKS, "dns_config.max_pending", INT, 1024, "Most queries that wait for a view or a recursor at the same time.",
+        field="dns.max_pending", minimum=1, reloadable=True),
+    Key(WORKS, "dns_config.tcp_idle_timeout", DURATION, 10.0, "Time after which an idle TCP connection is closed.",
+        field="dns.tcp_idle_s", minimum=0.1, reloadable=True),
+    Key(WORKS, "dns_config.max_connections", INT, 1024, "Most open TCP connections.", field="dns.max_connections", minimum=1),
+    Key(WORKS, "dns_config.max_connections_per_client", INT, 128, "Most open TCP connections of one client address.",
+        field="dns.max_connections_per_client", minimum=1),
+    Key(WORKS, "dns_config.workers", INT, 1, "Processes that answer DNS on the same port, including this one.", field="dns.workers",
+        minimum=1, maximum=64),
+    Key(WORKS, "dns_config.reuse_port", BOOL, False, "Share the port with other processes that also set this (SO_REUSEPORT).",
+        field="dns.reuse_port"),
+    *(
+        Key(WORKS, f"dns_config.compat.{quirk}", BOOL, quirk == "all_critical_nxdomain", f"As Consul: {text}",
+            field=f"dns.compat.{quirk}", reloadable=True)
+        for quirk, text in QUIRKS.items()
+    ),
+    Key(HARMLESS, "dns_config.use_cache", BOOL, False, "Answer from a cache.", note=OWN_CACHE),
+    Key(HARMLESS, "dns_config.cache_max_age", DURATION, 0.0, "Age of an answer in that cache.", note=OWN_CACHE),
+    Key(HARMLESS, "dns_config.prefer_namespace", BOOL, False, "A bare middle label is a namespace.",
+        note="an enterprise feature of Consul"),
+)  # fmt: skip
+
+QUERIES = (
+    Key(WORKS, "default_query_time", DURATION, 300.0, "Wait time of a blocking query that sets none.",
+        flags=("default-query-time",), field="queries.default_query_time_s", minimum=0.001),
+    Key(WORKS, "max_query_time", DURATION, 600.0, "Longest wait time of a blocking query.", flags=("max-query-time",),
+        field="queries.max_query_time_s", minimum=0.001),
+    Key(HARMLESS, "use_streaming_backend", BOOL, True, "Blocking queries stream.", note=STREAMS),
+    Key(HARMLESS, "rpc.enable_streaming", BOOL, True, "Servers stream.", note=STREAMS),
+    Key(HARMLESS, "cache.entry_fetch_rate", Kind.FLOAT, None, "Fetches per second of one cached answer.", note=OWN_CACHE),
+    Key(HARMLESS, "cache.entry_fetch_max_burst", INT, 2, "Fetches at once of one cached answer.", note=OWN_CACHE),
+)  # fmt: skip

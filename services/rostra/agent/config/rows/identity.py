@@ -1,0 +1,89 @@
+"""Rows for the identity of the node, its addresses and ports."""
+
+from __future__ import annotations
+
+from rostra.agent.config.key import Key, Kind, Support
+
+WORKS, HARMLESS = Support.WORKS, Support.HARMLESS
+STRING, BOOL, PORT, ADDRESS, ADDRESSES, MAP = Kind.STRING, Kind.BOOL, Kind.PORT, Kind.ADDRESS, Kind.ADDRESSES, Kind.MAP
+
+LOOPBACK = "by default, only this machine can connect"
+NO_SECOND = "the gRPC port itself uses TLS if tls.grpc or tls.defaults has a certificate"
+
+IDENTITY = (
+    Key(WORKS, "node_name", STRING, "", "Name of this node, unique in the cluster; the host's name if not given.",
+        flags=("node",), field="identity.node_name"),
+    Key(WORKS, "node_id", STRING, "", "ID of this node, a UUID; if not given, a random one that is stored in the data folder.",
+        flags=("node-id",), field="identity.node_id"),
+    Key(WORKS, "node_meta", MAP, {}, "Metadata of this node, key:value; repeatable, at most 64.",
+        flags=("node-meta",), field="identity.node_meta", reloadable=True),
+    Key(WORKS, "datacenter", STRING, "dc1", "Datacenter of this node.", flags=("datacenter",), field="identity.datacenter"),
+    Key(WORKS, "primary_datacenter", STRING, "", "Datacenter in which access control is written; the others copy it.",
+        field="identity.primary_datacenter"),
+    Key(HARMLESS, "disable_host_node_id", BOOL, True, "Do not derive the node ID from the host.", flags=("disable-host-node-id",),
+        note="a node ID is always random"),
+    Key(WORKS, "locality.region", STRING, "", "Region of this node. It is shown, but changes no answer.", field="identity.region"),
+    Key(WORKS, "locality.zone", STRING, "", "Zone of this node in that region.", field="identity.zone"),
+)  # fmt: skip
+
+ADDRESS_KEYS = (
+    Key(WORKS, "bind_addr", ADDRESS, "0.0.0.0",  # noqa: S104 - Consul's default
+        "Address that gossip and the server port listen on; 0.0.0.0 includes IPv6 if the node advertises such an address.",
+        flags=("bind",), field="addresses.bind", dev="127.0.0.1"),
+    Key(WORKS, "client_addr", ADDRESSES, ("127.0.0.1",),
+        "Addresses that HTTP, DNS and gRPC listen on, separated by spaces; 0.0.0.0 includes IPv6 unless an IPv6 address is listed.",
+        flags=("client",), field="addresses.client", why=LOOPBACK),
+    Key(WORKS, "advertise_addr", ADDRESS, "", "Address for other members; by default the bind address, or the only private address.",
+        flags=("advertise",), field="addresses.advertise", why="if there are several private addresses, the operator must choose"),
+    Key(WORKS, "advertise_addr_ipv4", ADDRESS, "", "Tagged address lan_ipv4; also the default of advertise_addr."),
+    Key(WORKS, "advertise_addr_ipv6", ADDRESS, "", "Tagged address lan_ipv6, for AAAA records; the next default of advertise_addr."),
+    Key(WORKS, "advertise_addr_wan", ADDRESS, "", "Address for WAN members; the advertised address if not given.",
+        flags=("advertise-wan",), field="addresses.advertise_wan"),
+    Key(WORKS, "advertise_addr_wan_ipv4", ADDRESS, "", "Tagged address wan_ipv4; also the default of advertise_addr_wan."),
+    Key(WORKS, "advertise_addr_wan_ipv6", ADDRESS, "", "Tagged address wan_ipv6; the next default of advertise_addr_wan."),
+    Key(WORKS, "serf_lan", ADDRESS, "", "Address that LAN gossip listens on; the bind address if not given.",
+        flags=("serf-lan-bind",), field="addresses.serf_lan"),
+    Key(WORKS, "serf_wan", ADDRESS, "", "Address that WAN gossip listens on; the bind address if not given.",
+        flags=("serf-wan-bind",), field="addresses.serf_wan"),
+    Key(WORKS, "addresses.dns", ADDRESSES, (), "Addresses of DNS, or unix://PATH; client_addr if not given.",
+        field="addresses.dns", takes_sockets=True),
+    Key(WORKS, "addresses.http", ADDRESSES, (), "Addresses of HTTP, or unix://PATH; client_addr if not given.",
+        field="addresses.http", takes_sockets=True),
+    Key(WORKS, "addresses.https", ADDRESSES, (), "Addresses of HTTPS, or unix://PATH; client_addr if not given.",
+        field="addresses.https", takes_sockets=True),
+    Key(WORKS, "addresses.grpc", ADDRESSES, (), "Addresses of the public gRPC door, or unix://PATH; client_addr if not given.",
+        field="addresses.grpc", takes_sockets=True),
+    Key(HARMLESS, "addresses.grpc_tls", ADDRESSES, (), "Addresses of gRPC with TLS.", note=NO_SECOND),
+    Key(WORKS, "translate_wan_addrs", BOOL, False, "Give WAN addresses in answers of HTTP and DNS about other datacenters.",
+        field="addresses.translate_wan"),
+    Key(WORKS, "unix_sockets.user", STRING, "", "Owner of the unix sockets among these addresses, name or number.",
+        field="addresses.socket_user"),
+    Key(WORKS, "unix_sockets.group", STRING, "", "Group of these sockets, name or number.", field="addresses.socket_group"),
+    Key(WORKS, "unix_sockets.mode", STRING, "", "Permissions of these sockets, octal; for their owner only if not given.",
+        field="addresses.socket_mode"),
+)  # fmt: skip
+
+PORTS = (
+    Key(WORKS, "ports.dns", PORT, 8600, "DNS, UDP and TCP; -1 turns it off.", flags=("dns-port",), field="ports.dns"),
+    Key(WORKS, "ports.http", PORT, 8500, "HTTP; -1 turns it off.", flags=("http-port",), field="ports.http"),
+    Key(WORKS, "ports.https", PORT, -1, "HTTPS; -1 turns it off.", flags=("https-port",), field="ports.https"),
+    Key(WORKS, "ports.dns_tls", PORT, -1, "DNS over TLS, with the certificate of tls.https; -1 turns it off.", flags=("dns-tls-port",),
+        field="ports.dns_tls", why="Consul has no DNS over TLS; the port of RFC 7858 is 853"),
+    Key(WORKS, "ports.grpc", PORT, 8502, "The public gRPC door; -1 turns it off. If no setting mentions it, it is no more open than the "
+        "HTTP API.", flags=("grpc-port",), field="ports.grpc", why="the typed gRPC API is the point of rostra"),
+    Key(HARMLESS, "ports.grpc_tls", PORT, -1, "gRPC with TLS; -1 turns it off.", flags=("grpc-tls-port",), field="ports.grpc_tls",
+        note=NO_SECOND),
+    Key(WORKS, "ports.serf_lan", PORT, 8301, "LAN gossip, UDP and TCP.", flags=("serf-lan-port",), field="ports.serf_lan", minimum=1),
+    Key(WORKS, "ports.serf_wan", PORT, 8302, "WAN gossip of servers, UDP and TCP; -1 turns it off.", flags=("serf-wan-port",),
+        field="ports.serf_wan"),
+    Key(WORKS, "ports.server", PORT, 8300, "gRPC between agents: Raft, forwarding, catalog streams.", flags=("server-port",),
+        field="ports.server", minimum=1),
+    Key(WORKS, "ports.admission", PORT, 8303, "Where a server admits machines and renews their certificates; open only if it does.",
+        flags=("admission-port",), field="ports.admission", minimum=1, why="the server port demands a certificate"),
+    Key(HARMLESS, "ports.proxy_min_port", PORT, 20000, "First port for proxies.", note="there is no mesh"),
+    Key(HARMLESS, "ports.proxy_max_port", PORT, 20255, "Last port for proxies.", note="there is no mesh"),
+    Key(HARMLESS, "ports.sidecar_min_port", PORT, 21000, "First port for sidecars.", note="there is no mesh"),
+    Key(HARMLESS, "ports.sidecar_max_port", PORT, 21255, "Last port for sidecars.", note="there is no mesh"),
+    Key(HARMLESS, "ports.expose_min_port", PORT, 21500, "First port for exposed checks.", note="there is no mesh"),
+    Key(HARMLESS, "ports.expose_max_port", PORT, 21755, "Last port for exposed checks.", note="there is no mesh"),
+)  # fmt: skip

@@ -1,0 +1,70 @@
+"""Rows for settings that only rostra has (roles and their doors, admission), and for the sources of settings."""
+
+from __future__ import annotations
+
+from rostra.agent.config.key import Key, Kind, Support
+
+WORKS = Support.WORKS
+TARGETS, STRING = Kind.TARGETS, Kind.STRING
+
+ROLES = (
+    Key(WORKS, "roles", Kind.ROLES, (), "Roles of this process: gossip, consensus, catalog, dns, gateway, local; all for a server.",
+        flags=("roles",), field="roles.run"),
+    Key(WORKS, "upstreams.gossip", TARGETS, (), "Address of gossip in another process: host:port[,...] or unix:PATH.",
+        flags=("gossip",), field="roles.gossip"),
+    Key(WORKS, "upstreams.consensus", TARGETS, (), "Address of consensus in another process.", flags=("consensus",),
+        field="roles.consensus"),
+    Key(WORKS, "upstreams.catalog", TARGETS, (), "Addresses of catalogs in other processes.", flags=("catalog",),
+        field="roles.catalog"),
+    Key(WORKS, "upstreams.local", TARGETS, (), "Address of local in another process.", flags=("local",), field="roles.local"),
+    Key(WORKS, "grpc_addr", Kind.LISTEN, "", "TCP address of the role door, in addition to its socket; TLS as in tls.internal_rpc.",
+        flags=("grpc-addr",), field="roles.grpc_addr",
+        why="clients of a role door have full control of the node, so it is opened only on request"),
+    Key(WORKS, "observer", Kind.BOOL, False, "This catalog only follows the log: it takes no snapshots and never does the leader's work.",
+        flags=("observer",), field="roles.observer"),
+)  # fmt: skip
+
+ADMISSION = (
+    Key(WORKS, "init", Kind.BOOL, False, "This server begins a cluster with TLS, encrypted gossip and access control, and writes admin.env "
+        "to its data folder. No effect at later starts.", flags=("init",), field="admission.init"),
+    Key(WORKS, "init_from", STRING, "", "With init: take the authority and the gossip keys from this backup.", flags=("init-from",),
+        field="admission.init_from"),
+    Key(WORKS, "invite", STRING, "", "Join the cluster that has printed this with rostra invite. No effect at later starts.",
+        flags=("invite",), field="admission.invite", secret=True),
+    Key(WORKS, "invite_file", STRING, "", "File with the invitation.", flags=("invite-file",)),
+    Key(WORKS, "certificate_lifetime", Kind.DURATION, 72 * 3600.0, "How long the certificates last that this server issues. Each is "
+        "renewed after half of it.", field="admission.certificate_lifetime_s", minimum=10.0, maximum=3650 * 86400.0),
+)  # fmt: skip
+
+ENGINE = (
+    Key(WORKS, "consensus_engine", STRING, "raft", "Where the servers keep their log: in their own data folders (raft), or on an etcd "
+        "cluster (etcd).", flags=("consensus-engine",), field="etcd.engine", choices=("raft", "etcd")),
+    Key(WORKS, "raft_first_index", Kind.INT, 1, "Where the log of a new cluster begins: above the index of the Consul cluster or "
+        "the log on etcd whose place it takes. Only for the first server.", field="server.raft_first_index", minimum=1),
+    Key(WORKS, "etcd.endpoints", Kind.HOSTS, (), "Address or URL of a member of the etcd cluster, port 2379 if none is given; repeatable.",
+        flags=("etcd-endpoint",), field="etcd.endpoints"),
+    Key(WORKS, "etcd.prefix", STRING, "", "Keys in etcd begin with this. Default: /rostra/DATACENTER/.", flags=("etcd-prefix",),
+        field="etcd.prefix"),
+    Key(WORKS, "etcd.ca_file", STRING, "", "Certificates of the authorities that etcd's certificate is checked with, PEM. Switches on TLS.",
+        field="etcd.ca_file"),
+    Key(WORKS, "etcd.cert_file", STRING, "", "Certificate that is shown to etcd, PEM.", field="etcd.cert_file"),
+    Key(WORKS, "etcd.key_file", STRING, "", "Private key of that certificate, PEM.", field="etcd.key_file"),
+    Key(WORKS, "etcd.user", STRING, "", "User of etcd.", field="etcd.user"),
+    Key(WORKS, "etcd.password_file", STRING, "", "File with the password of that user.", field="etcd.password_file"),
+    Key(WORKS, "etcd.compact", Kind.BOOL, False, "rostra may compact the etcd cluster, which takes its history from all users.",
+        field="etcd.compact"),
+    Key(WORKS, "etcd.first_index", Kind.INT, 0, "Index at which a new log on etcd begins, if a catalog moves there from another log. Until "
+        "it is set, a server with a Raft log begins none.", field="etcd.first_index", minimum=0),
+)  # fmt: skip
+
+SOURCES = (
+    Key(WORKS, "", Kind.BOOL, False, "Development mode: a single server on 127.0.0.1 that stores nothing.", flags=("dev",)),
+    Key(WORKS, "", Kind.STRINGS, (), "A configuration file, .hcl or .json; repeatable.", flags=("config-file",)),
+    Key(WORKS, "", Kind.STRINGS, (), "A folder: its .hcl and .json files are read in lexical order; repeatable.",
+        flags=("config-dir",)),
+    Key(WORKS, "", Kind.STRING, "", "Format of all configuration files, whatever their names.", flags=("config-format",),
+        choices=("hcl", "json")),
+    Key(WORKS, "", Kind.STRINGS, (), "Configuration in HCL, which overrides all other sources; repeatable.", flags=("hcl",)),
+    Key(WORKS, "auto_reload_config", Kind.BOOL, False, "Reload when a configuration file or a certificate changes.",
+        flags=("auto-reload-config",), field="auto_reload"),
+)  # fmt: skip

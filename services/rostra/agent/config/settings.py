@@ -1,0 +1,501 @@
+"""The typed settings of an agent. ``load`` returns them, and the composition builds the roles from them.
+
+Only ``load`` creates settings, so the defaults and their reasons are in one place, the table (``keys``). Durations are in seconds; their
+names end with ``_s``. Settings that the table marks as harmless or refused have their default here.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from rostra.common.watches.plans import Plan
+
+
+class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A group of settings."""
+
+
+class Identity(Group, frozen=True):
+    """Identity of the node. The process with the gossip role decides it. In other processes, an empty name, ID or datacenter means: ask
+    gossip."""
+
+    node_name: str
+    node_id: str
+    """Empty if the process with gossip creates the ID or has stored it."""
+    node_meta: dict[str, str]
+    region: str
+    zone: str
+    datacenter: str
+    primary_datacenter: str
+    """Where access control is written. Empty: here."""
+
+
+class Addresses(Group, frozen=True):
+    """Addresses of the doors: IP addresses; ``dns``, ``http``, ``https`` and ``grpc`` may also have ``unix://PATH``. ``advertise`` is empty
+    only if gossip runs in another process."""
+
+    bind: str
+    advertise: str
+    advertise_wan: str
+    tagged: dict[str, str]
+    """The addresses that were given for one IP version, by their tags: ``lan_ipv4``, ``wan_ipv6``, ..."""
+    serf_lan: str
+    serf_wan: str
+    client: tuple[str, ...]
+    dns: tuple[str, ...]
+    http: tuple[str, ...]
+    https: tuple[str, ...]
+    grpc: tuple[str, ...]
+    translate_wan: bool
+    socket_user: str
+    socket_group: str
+    socket_mode: str
+
+
+class Ports(Group, frozen=True):
+    """Ports of the doors; -1: off. Not every door can be switched off."""
+
+    dns: int
+    dns_tls: int
+    http: int
+    https: int
+    grpc: int
+    grpc_tls: int
+    serf_lan: int
+    serf_wan: int
+    server: int
+    admission: int
+    unasked: tuple[str, ...]
+    """Those of ``dns``, ``http`` and ``grpc`` that have their default port. If another process uses such a port, the door stays closed."""
+
+
+class PublicGrpc(Group, frozen=True):
+    """The public gRPC port, and what it takes over from the HTTP API if no setting mentions it. ``Addresses``, ``Ports`` and ``Tls`` have
+    the rest."""
+
+    keepalive_interval_s: float
+    keepalive_timeout_s: float
+    follows_http: bool
+    """Whether ``block_endpoints`` and ``allow_write_http_from`` apply to it."""
+    refuses_ipv4: bool
+    """Whether it must refuse other machines that call over IPv4. At the address ``::``, gRPC listens on both IP versions."""
+    note: str
+    """What differs from the defaults, for the operator; empty: nothing."""
+
+
+class Join(Group, frozen=True):
+    """How this node joins and leaves the cluster."""
+
+    retry_join: tuple[str, ...]
+    retry_interval_s: float
+    retry_max: int
+    """0: no limit."""
+    retry_join_wan: tuple[str, ...]
+    retry_interval_wan_s: float
+    retry_max_wan: int
+    start_join: tuple[str, ...]
+    start_join_wan: tuple[str, ...]
+    rejoin_after_leave: bool
+    leave_on_terminate: bool
+    skip_leave_on_interrupt: bool
+    reconnect_timeout_s: float
+    reconnect_timeout_wan_s: float
+    advertise_reconnect_timeout_s: float
+    """0: the other members use their own value."""
+
+
+class Server(Group, frozen=True):
+    """The server, its log, and Raft's timing."""
+
+    enabled: bool
+    bootstrap: bool
+    bootstrap_expect: int
+    voters_expected: int
+    """How many servers the first election waits for; 1: this server elects itself; 0: it joins an existing cluster."""
+    data_dir: str
+    """Empty if nothing is stored."""
+    raft_multiplier: int
+    heartbeat_timeout_s: float
+    election_timeout_s: float
+    leave_drain_time_s: float
+    rpc_hold_timeout_s: float
+    session_ttl_min_s: float
+    session_ttl_multiplier: int
+    raft_snapshot_threshold: int
+    raft_snapshot_interval_s: float
+    raft_trailing_logs: int
+    raft_first_index: int
+
+
+class Etcd(Group, frozen=True):
+    """Where the log is if it is not in the data folder. ``endpoints`` are HOST:PORT."""
+
+    engine: str
+    """raft or etcd. With raft, the other settings have no effect."""
+    endpoints: tuple[str, ...]
+    prefix: str
+    """Ends with a slash. Empty: /rostra/DATACENTER/."""
+    ca_file: str
+    cert_file: str
+    key_file: str
+    user: str
+    password_file: str
+    compact: bool
+    first_index: int
+    """0: a server that has a Raft log must not begin another one."""
+
+    @property
+    def is_on(self) -> bool:
+        return self.engine == "etcd"
+
+
+class Autopilot(Group, frozen=True):
+    """When servers are added and removed."""
+
+    cleanup_dead_servers: bool
+    last_contact_threshold_s: float
+    max_trailing_logs: int
+    min_quorum: int
+    server_stabilization_time_s: float
+
+
+class GossipTiming(Group, frozen=True):
+    """Timing of one gossip pool."""
+
+    gossip_interval_s: float
+    gossip_nodes: int
+    probe_interval_s: float
+    probe_timeout_s: float
+    retransmit_mult: int
+    suspicion_mult: int
+
+
+class Gossip(Group, frozen=True):
+    """Settings of both gossip pools."""
+
+    lan: GossipTiming
+    wan: GossipTiming
+    encrypt: str
+    encrypt_verify_incoming: bool
+    encrypt_verify_outgoing: bool
+    disable_keyring_file: bool
+    lan_allowed_cidrs: tuple[str, ...]
+    wan_allowed_cidrs: tuple[str, ...]
+
+
+class Discovery(Group, frozen=True):
+    """This node's services and checks: dictionaries in Consul's snake_case, durations as text, a service's checks in ``checks``."""
+
+    services: tuple[dict[str, Any], ...]
+    checks: tuple[dict[str, Any], ...]
+    enable_script_checks: bool
+    enable_local_script_checks: bool
+    check_update_interval_s: float
+    check_output_max_size: int
+    discard_check_output: bool
+
+
+class Soa(Group, frozen=True):
+    """Numbers of the SOA record."""
+
+    refresh_s: int
+    retry_s: int
+    expire_s: int
+    min_ttl_s: int
+
+
+class DnsCompat(Group, frozen=True):
+    """Deviations of Consul from the RFCs that are switched on."""
+
+    all_critical_nxdomain: bool
+    empty_names_nxdomain: bool
+    node_nodata_without_soa: bool
+    apex_records_everywhere: bool
+    address_of_any_type: bool
+    txt_gives_addresses: bool
+    primary_domain_only: bool
+    repeated_additional: bool
+    unknown_reverse_servfail: bool
+    alias_ttl: bool
+    alias_addresses: bool
+    lenient_questions: bool
+
+
+class Dns(Group, frozen=True):
+    """Settings of DNS. Domains are in lower case and end with a dot. ``alt_domain`` is empty if there is none."""
+
+    domain: str
+    alt_domain: str
+    recursors: tuple[str, ...]
+    recursor_timeout_s: float
+    recursor_strategy: str
+    allow_stale: bool
+    max_stale_s: float
+    node_ttl_s: float
+    service_ttl_s: dict[str, float]
+    only_passing: bool
+    enable_truncate: bool
+    udp_answer_limit: int
+    a_record_limit: int
+    disable_compression: bool
+    enable_additional_node_meta_txt: bool
+    nearest_first: bool
+    allow_recursion: tuple[str, ...]
+    edns_size_max: int
+    response_rate_limit: int
+    max_pending: int
+    tcp_idle_s: float
+    max_connections: int
+    max_connections_per_client: int
+    workers: int
+    reuse_port: bool
+    compat: DnsCompat
+    soa: Soa
+
+
+class Queries(Group, frozen=True):
+    """How long blocking queries wait."""
+
+    default_query_time_s: float
+    max_query_time_s: float
+    discovery_max_stale_s: float
+
+
+class Limits(Group, frozen=True):
+    """Limits for one client, and rates for all together."""
+
+    http_max_conns_per_client: int
+    http_max_watch_conns_per_client: int
+    https_handshake_timeout_s: float
+    kv_max_value_size: int
+    txn_max_req_len: int
+    max_view_bytes: int
+    rpc_rate: float
+    rpc_max_burst: int
+    request_mode: str
+    read_rate: float
+    write_rate: float
+
+
+class Http(Group, frozen=True):
+    """The HTTP door."""
+
+    block_endpoints: tuple[str, ...]
+    response_headers: dict[str, str]
+    allow_write_http_from: tuple[str, ...]
+    web_origins: tuple[str, ...]
+    unknown_check_is_404: bool
+    max_header_bytes: int
+    max_body_bytes: int
+    header_timeout_s: float
+    body_timeout_s: float
+    idle_timeout_s: float
+    write_timeout_s: float
+    write_buffer_bytes: int
+    max_blocked_queries: int
+    max_answer_bytes: int
+
+
+class Console(Group, frozen=True):
+    """The web console. ``content_path`` begins and ends with a slash."""
+
+    enabled: bool
+    content_path: str
+    read_only: bool
+    dashboards: dict[str, str]
+
+
+class Logs(Group, frozen=True):
+    """The log. ``level`` is trace, debug, info, warn or error."""
+
+    level: str
+    json: bool
+    file: str
+    rotate_bytes: int
+    rotate_duration_s: float
+    rotate_max_files: int
+    syslog: bool
+    syslog_facility: str
+    syslog_socket: str
+    pid_file: str
+
+
+class Audit(Group, frozen=True):
+    """The audit log. ``mode`` has the permissions of its files. A limit of 0 is none."""
+
+    enabled: bool
+    path: str
+    rotate_bytes: int
+    rotate_duration_s: float
+    rotate_max_files: int
+    mode: int
+
+
+class Backups(Group, frozen=True):
+    """Scheduled backups. An empty ``to`` switches them off."""
+
+    to: str
+    interval_s: float
+    keep: int
+
+
+class Telemetry(Group, frozen=True):
+    """Metrics. An empty address switches them off."""
+
+    metrics_addr: str
+    statsd_address: str
+    dogstatsd_addr: str
+    dogstatsd_tags: tuple[str, ...]
+    metrics_prefix: str
+    prefix_filter: tuple[str, ...]
+    filter_default: bool
+    disable_hostname: bool
+
+
+class TlsSettings(Group, frozen=True):
+    """TLS of one listener. Without a certificate it has no TLS. Paths of files are as configured."""
+
+    ca_file: str
+    ca_path: str
+    cert_file: str
+    key_file: str
+    tls_min_version: str
+    verify_incoming: bool
+    tls_cipher_suites: str = ""
+    """As configured: see ``rostra.agent.config.cipher_suites``. Empty: those of the TLS library."""
+    verify_server_hostname: bool = False
+    """Only for connections between agents: see ``rostra.agent.tls.connector``."""
+    renews_itself: bool = False
+    """Whether the agent writes the certificate itself (docs/design/admission.md)."""
+    client_authorities: str = ""
+    """A further file with authorities, which a server with ``auto_encrypt`` writes itself."""
+
+    @property
+    def is_on(self) -> bool:
+        return bool(self.cert_file)
+
+    @property
+    def has_authority(self) -> bool:
+        return bool(self.ca_file or self.ca_path)
+
+
+class Tls(Group, frozen=True):
+    """``https`` also serves DNS over TLS; ``internal_rpc`` is the server port, role doors on TCP, and connections to them."""
+
+    https: TlsSettings
+    grpc: TlsSettings
+    internal_rpc: TlsSettings
+    """In a process without these doors, it may have authorities and no certificate."""
+    for_checks: bool = False
+    server_name: str = ""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether any listener has a certificate, or connections to other agents use TLS."""
+        return self.https.is_on or self.grpc.is_on or self.internal_rpc.has_authority
+
+
+class Admission(Group, frozen=True):
+    """How this node gets its certificate, gossip key and token (docs/design/admission.md)."""
+
+    init: bool
+    init_from: str
+    invite: str
+    """Also the content of ``invite_file``."""
+    certificate_lifetime_s: float
+    dns_san: tuple[str, ...]
+    ip_san: tuple[str, ...]
+    issues: bool = False
+    """Whether this server issues certificates."""
+    is_on: bool = False
+    """Whether the node has its identity from ``-init`` or ``-invite``, or will get it at the start."""
+
+    def __repr__(self) -> str:
+        return f"Admission(is_on={self.is_on})"
+
+
+class AclTokens(Group, frozen=True):
+    """Secrets of the agent's tokens; empty: not set. Its text never shows them."""
+
+    initial_management: str = ""
+    default: str = ""
+    agent: str = ""
+    agent_recovery: str = ""
+    dns: str = ""
+    config_file_service_registration: str = ""
+    replication: str = ""
+
+    def __repr__(self) -> str:
+        return f"AclTokens({', '.join(name for name in self.__struct_fields__ if getattr(self, name))})"
+
+
+class Acl(Group, frozen=True):
+    """Access control. ``default_policy`` is allow or deny; ``down_policy`` is extend-cache, async-cache, deny or allow."""
+
+    enabled: bool
+    default_policy: str
+    down_policy: str
+    key_list_policy: bool
+    """Whether listing keys needs the right ``list``."""
+    report_only: bool
+    """Nothing is refused; what would be refused is logged."""
+    token_persistence: bool
+    tokens: AclTokens
+    token_replication: bool = False
+    """Whether a secondary datacenter has copies of the primary one's tokens."""
+    require_https_for_jwks: bool = False
+    """Whether the keys of auth methods must not come by plain HTTP from other machines."""
+
+
+class Roles(Group, frozen=True):
+    """The roles of this process, and the addresses of roles in other processes. An address is empty if the role runs here or is not
+    needed."""
+
+    run: tuple[str, ...]
+    gossip: tuple[str, ...]
+    consensus: tuple[str, ...]
+    catalog: tuple[str, ...]
+    local: tuple[str, ...]
+    catalog_by_gossip: bool
+    """Whether the catalogs are those of the servers in the gossip member list. ``catalog`` is then empty."""
+    grpc_addr: str
+    """TCP address of the role door; empty: only the socket in the data folder, if there is one."""
+    observer: bool
+
+
+class Settings(Group, frozen=True):
+    """All settings of one process."""
+
+    dev: bool
+    auto_reload: bool
+    roles: Roles
+    identity: Identity
+    addresses: Addresses
+    ports: Ports
+    public_grpc: PublicGrpc
+    join: Join
+    server: Server
+    etcd: Etcd
+    autopilot: Autopilot
+    gossip: Gossip
+    discovery: Discovery
+    watches: tuple[Plan, ...]
+    dns: Dns
+    queries: Queries
+    limits: Limits
+    http: Http
+    console: Console
+    logs: Logs
+    audit: Audit
+    backups: Backups
+    telemetry: Telemetry
+    tls: Tls
+    acl: Acl
+    admission: Admission
+
+    @property
+    def keeps_certificates(self) -> bool:
+        """Whether the node gets certificates from the cluster, or issues them."""
+        return self.admission.issues or self.tls.internal_rpc.renews_itself

@@ -1,0 +1,196 @@
+"""Creates authorities and certificates for ``rostra tls`` and for admission: P-256 keys, with Consul's names and key usages, so that
+agents of rostra and of Consul accept them."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import (
+    Encoding,
+    NoEncryption,
+    PrivateFormat,
+    PublicFormat,
+    load_pem_private_key,
+    load_pem_public_key,
+)
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from msgspec import Struct
+
+from rostra.agent.tls.lifetimes import BACKDATED
+from rostra.errors import BadRequest
+
+DAYS_MAX: Final = 365 * 200
+USES: Final = {
+    "server": (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH),
+    "client": (ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.SERVER_AUTH),
+    "cli": (ExtendedKeyUsageOID.CLIENT_AUTH,),
+}
+"""The extended key usages by kind of certificate. An agent is both a server and a client."""
+
+
+class KeyPair(Struct, frozen=True):
+    """A certificate and its private key, in PEM."""
+
+    certificate: bytes
+    key: bytes
+
+
+def make_authority(
+    now: datetime, days: int, allowed_names: Sequence[str] = (), *, common_name: str = "", uri: str = "", since: datetime | None = None
+) -> KeyPair:
+    """Creates a root authority. With ``allowed_names``, its certificates are valid only for names in these domains. ``uri`` is its
+    alternative name. ``since`` is when it begins, if not now. Raises ``BadRequest``."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    serial = x509.random_serial_number()
+    try:
+        own_name = x509.NameAttribute(NameOID.COMMON_NAME, common_name or f"Agent CA {serial}")
+        alternatives = [x509.UniformResourceIdentifier(uri)] if uri else []
+    except ValueError as error:
+        raise BadRequest(f"{error} (-common-name, -cluster-id, -domain)") from None
+    name = x509.Name([x509.NameAttribute(NameOID.ORGANIZATION_NAME, "rostra"), own_name])
+    builder = _builder(since or now - BACKDATED, now + _days(days), name, name, key.public_key(), serial, is_authority=True)
+    builder = builder.add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
+    if alternatives:
+        builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
+    if allowed_names:
+        try:
+            permitted = [x509.DNSName(each) for each in allowed_names]
+        except ValueError as error:
+            raise BadRequest(f"-additional-name-constraint: {error}", field="additional-name-constraint") from None
+        builder = builder.add_extension(x509.NameConstraints(permitted, None), critical=True)
+    return KeyPair(builder.sign(key, SHA256()).public_bytes(Encoding.PEM), _pem(key))
+
+
+def make_certificate(
+    authority: KeyPair, kind: str, now: datetime, days: int, names: Sequence[str], addresses: Sequence[str] = ()
+) -> KeyPair:
+    """Creates a certificate of ``kind`` (``USES``) for these names. The first name is its subject. Raises ``BadRequest``."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    return KeyPair(certify(authority, kind, key.public_key(), now, _days(days), names, addresses), _pem(key))
+
+
+def make_key() -> bytes:
+    """Creates a private key, in PEM."""
+    return _pem(ec.generate_private_key(ec.SECP256R1()))
+
+
+def public_part(key: bytes) -> bytes:
+    """The public key of a private key, both in PEM."""
+    return load_pem_private_key(key, None).public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
+
+
+def read_public_key(pem: bytes) -> ec.EllipticCurvePublicKey:
+    """Raises ``BadRequest`` for anything but a P-256 key."""
+    try:
+        key = load_pem_public_key(pem)
+    except (ValueError, UnsupportedAlgorithm):
+        key = None
+    if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
+        raise BadRequest("the key is no public key on the curve P-256, in PEM", field="key")
+    return key
+
+
+def fingerprint(certificate: bytes) -> bytes:
+    """The SHA-256 of the first certificate in PEM. Raises ``ValueError`` if there is none."""
+    return x509.load_pem_x509_certificate(certificate).fingerprint(SHA256())
+
+
+def first_certificate(pem: bytes) -> bytes:
+    """The first certificate in PEM, without whatever follows it. Raises ``ValueError`` if there is none."""
+    return x509.load_pem_x509_certificate(pem).public_bytes(Encoding.PEM)
+
+
+def certify(
+    authority: KeyPair,
+    kind: str,
+    key: ec.EllipticCurvePublicKey,
+    now: datetime,
+    lifetime: timedelta,
+    names: Sequence[str],
+    addresses: Sequence[str] = (),
+) -> bytes:
+    """Like ``make_certificate``, for a key that exists. Returns the certificate in PEM."""
+    issuer, issuer_key = _load_authority(authority)
+    if issuer.not_valid_after_utc <= now:
+        raise BadRequest(f"the authority expired on {issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", field="ca")
+    try:
+        subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, names[0])])
+        alternatives = [*(x509.DNSName(each) for each in names), *(x509.IPAddress(ipaddress.ip_address(each)) for each in addresses)]
+    except ValueError as error:
+        raise BadRequest(f"{error} (-additional-dnsname, -additional-ipaddress, -dc, -domain)") from None
+    builder = _builder(now - BACKDATED, now + lifetime, subject, issuer.subject, key, x509.random_serial_number(), is_authority=False)
+    builder = builder.add_extension(_key_identifier(issuer, issuer_key), critical=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage(USES[kind]), critical=False)
+    builder = builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)
+    return builder.sign(issuer_key, SHA256()).public_bytes(Encoding.PEM)
+
+
+def _days(days: int) -> timedelta:
+    if not 1 <= days <= DAYS_MAX:
+        raise BadRequest(f"-days={days}: a certificate is valid for 1 to {DAYS_MAX} days", field="days")
+    return timedelta(days=days)
+
+
+def _builder(
+    begins: datetime,
+    ends: datetime,
+    subject: x509.Name,
+    issuer: x509.Name,
+    key: ec.EllipticCurvePublicKey,
+    serial: int,
+    *,
+    is_authority: bool,
+) -> x509.CertificateBuilder:
+    usage = x509.KeyUsage(
+        digital_signature=True,
+        content_commitment=False,
+        key_encipherment=not is_authority,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=is_authority,
+        crl_sign=is_authority,
+        encipher_only=False,
+        decipher_only=False,
+    )
+    return (
+        x509.CertificateBuilder(issuer, subject, key, serial, begins, ends)
+        .add_extension(usage, critical=True)
+        .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
+    )
+
+
+def _load_authority(authority: KeyPair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+    try:
+        certificate = x509.load_pem_x509_certificate(authority.certificate)
+    except ValueError:
+        raise BadRequest("the CA file holds no certificate in PEM", field="ca") from None
+    try:
+        key = load_pem_private_key(authority.key, None)
+    except (ValueError, TypeError):
+        raise BadRequest("the CA key file holds no private key in PEM that can be read without a password", field="key") from None
+    if not isinstance(key, ec.EllipticCurvePrivateKey):
+        raise BadRequest("the key of the CA is not an ECDSA key", field="key")
+    if key.public_key() != certificate.public_key():
+        raise BadRequest("the CA key is not the key of the CA certificate", field="key")
+    return certificate, key
+
+
+def _key_identifier(issuer: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> x509.AuthorityKeyIdentifier:
+    """The key identifier from the authority's own certificate. It may differ from the usual digest of the key."""
+    try:
+        own = issuer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    except x509.ExtensionNotFound:
+        return x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
+    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
+
+
+def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+    return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())

@@ -1,0 +1,120 @@
+"""Creates the channels of a process to other processes: with TLS if authorities are configured, and without TLS over unix sockets.
+
+gRPC always checks for one name in the certificate of the peer. If any name is allowed (without ``verify_server_hostname``), the connector
+first expects the usual name, ``server.DATACENTER.DOMAIN``. If this fails, it reads the certificate of the peer and expects the name found
+there. The authority is always checked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import weakref
+from collections.abc import Sequence
+from functools import partial
+
+from grpc import aio
+from msgspec import Struct
+
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.channel import RenewableChannel
+from rostra.agent.tls.credentials import channel_credentials
+from rostra.agent.tls.peer_check import PeerFinding, check_peer
+from rostra.common.rpc.channels import connect
+
+log = logging.getLogger("rostra.rpc")
+
+
+class CertificateNames(Struct, frozen=True):
+    """The names expected in certificates of this cluster: ``server`` at the ports of a server, either name at a role door."""
+
+    server: str = ""
+    client: str = ""
+
+    @classmethod
+    def of(cls, datacenter: str, domain: str) -> CertificateNames:
+        """Consul's names. ``domain`` may end with a dot."""
+        where = f"{datacenter}.{domain.rstrip('.')}"
+        return cls(f"server.{where}", f"client.{where}") if datacenter else cls()
+
+
+class _Peer:
+    """What is known about one target: the name to expect in its certificate, and the last logged reason for a failure."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.logged_reason = ""
+        self.check: asyncio.Task[None] | None = None
+        self.channels: weakref.WeakSet[RenewableChannel] = weakref.WeakSet()
+
+
+class SecureConnector:
+    """A ``rostra.common.rpc.channels.Connector`` to servers. Role doors have their own method, because clients have them too."""
+
+    def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
+        self._certificates = certificates
+        self._names = names
+        self._peers: dict[tuple[str, bool], _Peer] = {}
+        certificates.when_changed.append(self._renew)
+
+    def connect(self, target: str) -> aio.Channel:
+        """Opens a channel to a server, without TLS if no authority is configured. If the server then requires TLS, the log names it."""
+        return self._channel(target, at_role_door=False)
+
+    def connect_to_role_door(self, target: str) -> aio.Channel:
+        """Like ``connect``, for the role door of a server or a client."""
+        return self._channel(target, at_role_door=True)
+
+    async def close(self) -> None:
+        """Cancels running checks. The callers of ``connect`` close their channels."""
+        checks = [peer.check for peer in self._peers.values() if peer.check is not None]
+        for check in checks:
+            check.cancel()
+        await asyncio.gather(*checks, return_exceptions=True)
+
+    def _channel(self, target: str, *, at_role_door: bool) -> aio.Channel:
+        if target.startswith("unix:") or ":" not in target:
+            return connect(target)
+        peer = self._peers.setdefault((target, at_role_door), _Peer(self._names.server))
+        allowed = (self._names.server, *((self._names.client,) if at_role_door else ()))
+        channel = RenewableChannel(partial(self._open, target, peer), partial(self._start_check, target, peer, allowed))
+        peer.channels.add(channel)
+        return channel
+
+    def _open(self, target: str, peer: _Peer) -> aio.Channel:
+        own = self._certificates.internal_rpc
+        return connect(target) if own is None else connect(target, channel_credentials(own.material), peer.name)
+
+    def _start_check(self, target: str, peer: _Peer, allowed: Sequence[str]) -> None:
+        if peer.check is None or peer.check.done():
+            peer.check = asyncio.get_running_loop().create_task(self._check(target, peer, allowed), name=f"check {target}")
+
+    async def _check(self, target: str, peer: _Peer, allowed: Sequence[str]) -> None:
+        own = self._certificates.internal_rpc
+        finding = await check_peer(target, own.material if own is not None else None)
+        is_checked = own is not None and own.settings.verify_server_hostname
+        name, reason = _evaluate(finding, allowed if is_checked else (peer.name, *finding.names))
+        if reason and reason != peer.logged_reason:
+            log.warning("no secure connection", extra={"to": target, "reason": reason})
+        peer.logged_reason = reason
+        for channel in peer.channels:
+            channel.refusal = reason
+        if name and name != peer.name:
+            peer.name = name
+            for channel in tuple(peer.channels):
+                channel.renew()
+
+    def _renew(self) -> None:
+        for peer in self._peers.values():
+            for channel in tuple(peer.channels):
+                channel.renew()
+
+
+def _evaluate(finding: PeerFinding, allowed: Sequence[str]) -> tuple[str, str]:
+    """Returns the name to expect in the certificate and the reason for a failed connection. At least one of them is empty."""
+    if not finding.names:
+        return "", finding.reason
+    covered = [name for name in allowed if name in finding.names or f"any.{name.partition('.')[2]}" in finding.names]
+    if covered:
+        return covered[0], ""
+    return "", f"its certificate is for {', '.join(finding.names)}, not for {' or '.join(allowed)} (verify_server_hostname)"

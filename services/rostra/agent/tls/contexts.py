@@ -1,0 +1,103 @@
+"""TLS contexts for asyncio: for HTTPS, DNS over TLS and health checks, which follow a reload, and for looking at another agent."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.agent.config.cipher_suites import openssl_names
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.material import Material
+from rostra.common.client_tls import accept_old_services, client_context
+from rostra.common.memory_files import memory_file
+
+MIN_VERSIONS: Final = {
+    "tls_auto": ssl.TLSVersion.TLSv1_2,
+    "tlsv1_2": ssl.TLSVersion.TLSv1_2,
+    "tlsv1_3": ssl.TLSVersion.TLSv1_3,
+}
+
+
+def server_context(certificates: Certificates, *, protocols: Sequence[str], ask_clients: bool) -> ssl.SSLContext:
+    """Creates the context of a listener. The returned context never changes. It passes each handshake to an inner context, which is
+    replaced when the certificates change.
+
+    OpenSSL calls the server-name callback in every handshake before it selects a certificate, even if the client sends no name.
+    """
+    shown = certificates.material
+    inner = _server(certificates, protocols, ask_clients=ask_clients)
+
+    def follow(connection: ssl.SSLSocket | ssl.SSLObject, name: str | None, outer: ssl.SSLContext) -> None:
+        nonlocal shown, inner
+        if certificates.material is not shown:
+            shown = certificates.material
+            inner = _server(certificates, protocols, ask_clients=ask_clients)
+        connection.context = inner
+
+    outer = _server(certificates, protocols, ask_clients=ask_clients)
+    outer.sni_callback = follow
+    return outer
+
+
+def _server(certificates: Certificates, protocols: Sequence[str], *, ask_clients: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    _restrict(context, certificates)
+    context.set_alpn_protocols(list(protocols))
+    show(context, certificates.material)
+    if ask_clients:
+        context.verify_mode = ssl.CERT_REQUIRED
+        context.load_verify_locations(cadata=certificates.material.authorities.decode("ascii", "ignore"))
+    return context
+
+
+def _restrict(context: ssl.SSLContext, certificates: Certificates) -> None:
+    context.minimum_version = MIN_VERSIONS[certificates.settings.tls_min_version]
+    if suites := openssl_names(certificates.settings.tls_cipher_suites):
+        context.set_ciphers(":".join(("@SECLEVEL=2", *suites)))  # the level is part of Python's own list
+
+
+class AgentTls:
+    """The contexts of health checks that show the agent's certificate, and trust its authorities if it has any."""
+
+    def __init__(self, certificates: Certificates, server_name: str) -> None:
+        self.server_name = server_name
+        self._certificates = certificates
+        self._material = certificates.material
+        self._contexts: dict[tuple[bool, tuple[str, ...], bool], ssl.SSLContext] = {}
+
+    def context(self, *, is_verified: bool, protocols: tuple[str, ...], checks_name: bool = True) -> ssl.SSLContext:
+        """Returns the same context until the certificates change."""
+        material = self._certificates.material
+        if material is not self._material:
+            self._material, self._contexts = material, {}
+        if (is_verified, protocols, checks_name) not in self._contexts:
+            context = client_context(
+                is_verified=is_verified, authorities=material.authorities.decode("ascii", "ignore"), protocols=protocols
+            )
+            context.check_hostname = is_verified and checks_name
+            accept_old_services(context)
+            _restrict(context, self._certificates)
+            show(context, material)
+            self._contexts[is_verified, protocols, checks_name] = context
+        return self._contexts[is_verified, protocols, checks_name]
+
+
+def peer_check_context(material: Material | None) -> ssl.SSLContext:
+    """Creates a context to read the certificate of another agent. It accepts any name, but only from trusted authorities. Without
+    ``material``, it accepts any certificate."""
+    if material is None:
+        return client_context(is_verified=False, protocols=["h2"])
+    context = client_context(authorities=material.authorities.decode("ascii", "ignore"), protocols=["h2"])
+    context.check_hostname = False
+    show(context, material)
+    return context
+
+
+def show(context: ssl.SSLContext, material: Material) -> None:
+    """Loads the certificate and key into the context, if there are any. OpenSSL requires files, so the checked bytes are written
+    to files in memory."""
+    if not material.chain:
+        return
+    with memory_file(material.chain) as chain, memory_file(material.key) as key:
+        context.load_cert_chain(chain, key)

@@ -1,0 +1,64 @@
+"""TLS credentials for gRPC. A server fetches them at each handshake; a channel keeps those it was created with."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from typing import Final, cast
+
+import grpc
+
+from rostra.agent.config.cipher_suites import openssl_names
+from rostra.agent.config.settings import Tls
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.material import Material
+
+SUITES_VARIABLE: Final = "GRPC_SSL_CIPHER_SUITES"
+NO_SUITE: Final = "ECDHE-PSK-CHACHA20-POLY1305"
+"""A suite that needs a pre-shared key, so that no handshake succeeds with it. gRPC refuses an empty list."""
+
+
+def restrict_grpc(tls: Tls) -> None:
+    """Limits all gRPC of this process to the versions and cipher suites that both ``tls.grpc`` and ``tls.internal_rpc`` permit. Must run
+    before the first use of gRPC. Its Python binding has no options for these, but its core reads a variable once. TLS 1.3 has its own
+    suites, so an empty list for TLS 1.2 leaves only TLS 1.3."""
+    used = [each for each, is_used in ((tls.grpc, tls.grpc.is_on), (tls.internal_rpc, tls.internal_rpc.has_authority)) if is_used]
+    lists = [names for each in used if (names := openssl_names(each.tls_cipher_suites))]
+    lists += [() for each in used if each.tls_min_version == "tlsv1_3"]
+    if not lists:
+        return
+    before = os.environ.get(SUITES_VARIABLE)
+    os.environ[SUITES_VARIABLE] = ":".join([*(name for name in lists[0] if all(name in other for other in lists)), NO_SUITE])
+    grpc.insecure_server_credentials()  # starts the core; scripts of checks must not inherit the variable
+    if before is None:
+        del os.environ[SUITES_VARIABLE]
+    else:
+        os.environ[SUITES_VARIABLE] = before
+
+
+def server_credentials(certificates: Certificates, *, ask_clients: bool) -> grpc.ServerCredentials:
+    """Creates the credentials of a door. With ``ask_clients``, clients need a certificate from a trusted authority."""
+    served = certificates.material
+
+    def current() -> grpc.ServerCertificateConfiguration | None:
+        """Returns the new configuration, or None if nothing changed. gRPC calls this on its own thread."""
+        nonlocal served
+        material = certificates.material
+        if material is served:
+            return None
+        served = material
+        return _configuration(material)
+
+    # types-grpcio does not know that None is allowed.
+    fetcher = cast("Callable[[], grpc.ServerCertificateConfiguration]", current)
+    return grpc.dynamic_ssl_server_credentials(_configuration(served), fetcher, ask_clients)
+
+
+def channel_credentials(material: Material) -> grpc.ChannelCredentials:
+    """Creates the credentials for a connection to another agent: our certificate if we have one, and the authorities that the
+    peer's must come from."""
+    return grpc.ssl_channel_credentials(material.authorities, material.key or None, material.chain or None)
+
+
+def _configuration(material: Material) -> grpc.ServerCertificateConfiguration:
+    return grpc.ssl_server_certificate_configuration([(material.key, material.chain)], material.authorities or None)

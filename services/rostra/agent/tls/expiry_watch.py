@@ -1,0 +1,139 @@
+"""Reports the certificates of a process that end soon: in the log, as metrics, and to the other nodes in a gossip tag.
+
+Open connections outlive their certificates. So without a report, the first sign is an election that fails.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Final, Protocol
+
+from prometheus_client import Gauge
+
+from rostra.agent.tls.lifetimes import Lifetime, ending
+from rostra.agent.tls.material import utc_now
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, Ending
+from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.agent")
+
+LOOK_S: Final = 1.0
+SHORTEST_PAUSE: Final = timedelta(minutes=1)
+LONGEST_PAUSE: Final = timedelta(hours=1)
+"""A message is repeated after a tenth of the time that is left, within these limits."""
+TAG_AGAIN: Final = timedelta(seconds=15)
+"""A tag is set again after this time, because gossip in another process may have been restarted."""
+TAG_TIMEOUT_S: Final = 2.0
+
+_OWN: Final = "agent.tls.cert.expiry"
+TLS: Final = ConsulMetrics(
+    {_OWN: (MetricKind.GAUGE, "Seconds until the first certificate ends that this process shows; absent without TLS")}
+)
+TLS.watch(_OWN, lambda: None)
+_LEFT = Gauge("rostra_tls_certificate_expiry_seconds", "Time until the first certificate of a setting ends; negative after that", ["key"])
+_SOON = Gauge(
+    "rostra_tls_certificate_ends_soon",
+    "1 if a certificate of a setting is in its last 30 days, or in its last quarter if it renews itself; otherwise 0",
+    ["key"],
+)
+
+
+class Tags(Protocol):
+    """The method of the gossip client that this module uses."""
+
+    async def set_tags(
+        self, tags: Mapping[str, str], remove: Iterable[str] = (), pool: str | None = None, timeout_s: float = ...
+    ) -> Mapping[str, str]: ...
+
+
+class ExpiryWatch:
+    """A part of a process whose first role is ``role``. ``loaded`` returns its present certificates. ``gossip`` is None if the process
+    cannot reach that role."""
+
+    name = "certificates"
+    ready = True
+
+    def __init__(
+        self, loaded: Callable[[], Sequence[Lifetime]], gossip: Tags | None, role: str, clock: Callable[[], datetime] = utc_now
+    ) -> None:
+        self._loaded = loaded
+        self._gossip = gossip
+        self._tag = PREFIX + role
+        self._clock = clock
+        self._repeat_at: dict[Lifetime, datetime] = {}
+        self._announced: tuple[str, datetime] | None = None
+        """The value of the tag that gossip last took, and when."""
+
+    async def start(self) -> None:
+        TLS.watch(_OWN, partial(self._left_s, "cert_file"))
+        for key in {each.key for each in self._loaded()}:
+            _LEFT.labels(key).set_function(partial(self._left_of_key_s, key))
+            _SOON.labels(key).set_function(partial(self._ends_soon, key))
+
+    async def run(self) -> None:
+        while True:
+            await self.look()
+            await asyncio.sleep(LOOK_S)
+
+    async def stop(self) -> None:
+        TLS.watch(_OWN, lambda: None)
+        _LEFT.clear()
+        _SOON.clear()
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {}
+
+    async def look(self) -> None:
+        """Logs what is due, and updates the tag."""
+        now, loaded = self._clock(), self._loaded()
+        self._repeat_at = {each: self._log(each, fields, now) for each, fields in ending(loaded, now)}
+        await self._announce(_tag_value(loaded, now), now)
+
+    def _log(self, certificate: Lifetime, fields: Mapping[str, str], now: datetime) -> datetime:
+        """Logs the certificate if that is due. Returns when it is due next."""
+        due, left = self._repeat_at.get(certificate, now), certificate.ends - now
+        if due > now:
+            return due
+        by_hand = "replace the file, then reload this process"
+        extra = {**fields, "advice": by_hand if certificate.renewed_after is None else "see in the node's log why it is not renewed"}
+        if left <= timedelta(0):
+            log.error("certificate has expired: new connections fail", extra=extra)
+            return now + SHORTEST_PAUSE
+        log.warning("certificate expires soon", extra=extra)
+        return min(certificate.ends, now + min(max(left / 10, SHORTEST_PAUSE), LONGEST_PAUSE))
+
+    async def _announce(self, value: str, now: datetime) -> None:
+        """Sets the tag, or removes it if ``value`` is empty. A failure is tried again at the next look."""
+        before = self._announced
+        if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_AGAIN)):
+            return
+        try:
+            await self._gossip.set_tags({self._tag: value} if value else {}, [self._tag], "lan", TAG_TIMEOUT_S)
+        except RostraError as error:
+            log.debug("the end of a certificate cannot be announced", extra={"reason": error})
+        else:
+            self._announced = value, now
+
+    def _left_s(self, key_end: str) -> float | None:
+        """Seconds until the first certificate ends whose setting ends in ``key_end``; None if there is none."""
+        first = min((each.ends for each in self._loaded() if each.key.endswith(key_end)), default=None)
+        return None if first is None else (first - self._clock()).total_seconds()
+
+    def _ends_soon(self, key: str) -> bool:
+        return any(each.ends_soon(self._clock()) for each in self._loaded() if each.key == key)
+
+    def _left_of_key_s(self, key: str) -> float:
+        left_s = self._left_s(key)
+        return float("nan") if left_s is None else left_s
+
+
+def _tag_value(loaded: Iterable[Lifetime], now: datetime) -> str:
+    """The certificate that ends first; empty if none ends soon. Of several that have ended, one that the cluster needs."""
+    soon = (each for each in loaded if each.ends_soon(now))
+    first = min(soon, key=lambda each: (max(each.ends, now), each.use not in FOR_CONSENSUS, each.ends), default=None)
+    return "" if first is None else Ending(int(first.ends.timestamp()), first.use).tag_value

@@ -1,0 +1,91 @@
+"""Finds out why a TLS connection to another agent fails. gRPC reports little more than that the socket was closed.
+
+The check performs its own handshake with this agent's certificate and authorities. The result is a reason for the log, or the names in the
+certificate of the peer for the connector.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import ssl
+from collections.abc import Sequence
+from typing import Any, Final
+
+from msgspec import Struct
+
+from rostra.agent.tls.contexts import peer_check_context
+from rostra.agent.tls.material import Material
+
+LIMIT_S: Final = 5.0
+REFUSAL_S: Final = 2.0
+"""The time to wait after the handshake: with TLS 1.3, a server rejects our certificate only after it, in the next data that we read."""
+UNTRUSTED: Final = frozenset({18, 19, 20, 21})
+"""OpenSSL's error codes for a certificate chain that does not lead to a trusted authority."""
+
+
+class PeerFinding(Struct, frozen=True):
+    """The ``names`` in a trusted certificate, or the ``reason`` why the connection fails. Both are empty if the problem is not TLS."""
+
+    names: Sequence[str] = ()
+    reason: str = ""
+
+
+async def check_peer(target: str, material: Material | None) -> PeerFinding:
+    """Checks the agent at ``HOST:PORT`` with this agent's certificate (``material``), or without one."""
+    host, _, port = target.rpartition(":")
+    try:
+        async with asyncio.timeout(LIMIT_S):
+            return await _handshake(host.strip("[]"), int(port), material)
+    except ssl.SSLError as error:
+        return PeerFinding(reason=_reason(error, material))
+    except (OSError, ValueError):
+        return PeerFinding()
+
+
+async def _handshake(host: str, port: int, material: Material | None) -> PeerFinding:
+    reader, writer = await asyncio.open_connection(host, port, ssl=peer_check_context(material))
+    try:
+        if material is None:
+            return PeerFinding(reason="it speaks TLS, and this agent has no certificate (tls.internal_rpc)")
+        certificate = writer.get_extra_info("peercert") or {}
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(REFUSAL_S):
+                if not await reader.read(1):
+                    return PeerFinding(reason=f"it ends the connection after the handshake: {_why_refused(material)}")
+        return PeerFinding(names=_names(certificate))
+    finally:
+        writer.transport.abort()
+
+
+def _why_refused(material: Material) -> str:
+    advice = "or set tls.internal_rpc.verify_incoming = false there"
+    if not material.chain:
+        return f"it probably asks for a certificate; give this agent tls.internal_rpc.cert_file and key_file, {advice}"
+    if not material.is_for_clients:
+        return f"our certificate lacks the usage clientAuth; issue it with that usage, {advice}"
+    return "it probably does not trust our certificate"
+
+
+def _names(certificate: dict[str, Any]) -> list[str]:
+    """Returns the names in a certificate. A wildcard is replaced by a name that it covers."""
+    names = [name for kind, name in certificate.get("subjectAltName", ()) if kind in ("DNS", "IP Address")]
+    if not names:
+        names = [value for each in certificate.get("subject", ()) for kind, value in each if kind == "commonName"]
+    return [f"any.{name[2:]}" if name.startswith("*.") else name for name in names]
+
+
+def _reason(error: ssl.SSLError, material: Material | None) -> str:
+    said = error.reason or ""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        if error.verify_code in UNTRUSTED:
+            return "its certificate is not from an authority that this agent trusts (tls.internal_rpc.ca_file)"
+        return f"its certificate is refused: {error.verify_message}"
+    if "ALERT" in said:
+        if material is None:
+            return "it speaks TLS, and this agent has no certificate (tls.internal_rpc)"
+        hint = "" if material.chain and material.is_for_clients else f": {_why_refused(material)}"
+        return f"it refuses our certificate ({said.lower().replace('_', ' ')}){hint}"
+    if said == "WRONG_VERSION_NUMBER":
+        return "it does not speak TLS" if material is not None else ""
+    return f"the TLS handshake with it failed: {said.lower().replace('_', ' ') or error}"

@@ -1,0 +1,62 @@
+"""Tells from the certificate of a caller what kind of process it is (docs/design/agent.md#callers)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.connector import CertificateNames
+from rostra.common.rpc.who_may_call import Peer
+
+Properties = Mapping[str, Sequence[bytes]]
+"""gRPC's ``auth_context`` of a call. It is empty unless the door has demanded a certificate, and has verified it."""
+
+_FIRST_IN_PEM: Final = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)-----END CERTIFICATE-----")
+
+
+class PeerNames:
+    """Judges the callers of the server port and of role doors."""
+
+    def __init__(self, certificates: ProcessCertificates, names: CertificateNames) -> None:
+        self._certificates = certificates.internal_rpc
+        self._names = names
+        self._own: set[bytes] = set()
+        """Each certificate that this process has had: the processes of a node do not reload at the same moment."""
+        self._note_own()
+        certificates.when_changed.append(self._note_own)
+
+    @property
+    def can_tell(self) -> bool:
+        """Whether every caller has a certificate, and every server one with a server's name. Without ``verify_server_hostname``, a server
+        may have any name, and a client that of a server."""
+        own = self._certificates
+        return own is not None and own.settings.verify_incoming and own.settings.verify_server_hostname
+
+    def proves(self, peer: Peer, properties: Properties) -> bool:
+        """Whether the caller is this kind of process."""
+        if _has_name(properties, self._names.server):
+            return True
+        if peer is not Peer.SERVER and any(_first(pem) in self._own for pem in properties.get("x509_pem_cert", ())):
+            return True
+        return peer is Peer.AGENT and _has_name(properties, self._names.client)
+
+    def _note_own(self) -> None:
+        if self._certificates is not None and (own := _first(self._certificates.material.chain)):
+            self._own.add(own)
+
+
+def _has_name(properties: Properties, name: str) -> bool:
+    """Matches as gRPC does when it connects to a server, so that a server can call with the certificate with which it answers: a wildcard
+    stands for one label, and the common name counts only in a certificate without other names."""
+    has_alternatives = bool(properties.get("x509_subject_alternative_name"))
+    found = properties.get("peer_dns" if has_alternatives else "x509_common_name", ())
+    wanted = name.lower().encode()
+    return bool(name) and any(each.lower().removesuffix(b".") in (wanted, b"*." + wanted.partition(b".")[2]) for each in found)
+
+
+def _first(pem: bytes) -> bytes:
+    """The first certificate, without line breaks; empty if there is none."""
+    found = _FIRST_IN_PEM.search(pem)
+    return b"".join(found[1].split()) if found else b""

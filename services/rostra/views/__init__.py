@@ -1,0 +1,21 @@
+"""Views of the catalog in each process, kept up to date over a stream: the read path of the roles (docs/architecture.md, "A read").
+
+In the order of the data, from the catalog to a reader, and back for writes:
+
+``watch_driver``      the asyncio shell of the Watch stream; with ``upstreams`` (which catalog), ``near_leader`` and ``rebalance`` (when to
+                      move to another one), ``silence`` (when a server counts as dead) and ``attention`` (whether any request cares)
+``subscriptions``     the topics and questions on the stream, and kept answers; each fills a ``view``, this process's copy of a topic
+``causes``            why no catalog serves this process, for the errors of requests
+``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
+``topic_resolver``    finds the view for a name
+``waiting_readers``   blocking reads, which wait for a view to change
+``token_watch``       what the catalog says about the tokens in use, apart from the topics
+``callers``           what each token may see and do in this process; ``limited_reader`` reads the views with its rights
+``agreement``         whether access control is on, by the word of the catalog; refuses a catalog that lacks it
+``hub``               what the roles use, through the interfaces in ``reader``; with its ``limits`` and ``metrics``
+``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
+``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
+
+All modules are pure except ``hub``, ``servers``, the two drivers, ``attention``, ``token_watch``, ``callers``, ``waiting_readers`` and
+``applied_index``.
+"""

@@ -1,0 +1,345 @@
+"""Finds who a request acts for, and what that token may see. The catalog decides: this process watches what it says about each token in use
+(``token_watch``), so a change arrives within milliseconds. Only the agent itself knows its recovery token.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import enum
+import time
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+from rostra.common.access.caller import UNKNOWN_TOKEN, Caller, JointCaller, ReportingCaller, unrestricted
+from rostra.common.access.grants import Grants
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions, Policy
+from rostra.common.access.rules import Rule
+from rostra.common.model.access import ANONYMOUS_TOKEN, TokenGrants, digest
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.rpc.caller import TOKEN
+from rostra.errors import BadRequest, NotServed, PermissionDenied, Timeout, Unavailable
+from rostra.views.subscriptions.subscription import EVERYTHING
+
+T = TypeVar("T")
+
+MAX_TOKENS: Final = 1024
+"""Most tokens that are remembered while access control is off. The oldest one is forgotten first."""
+ASK_S: Final = 1.0
+"""How long a look-up waits once a server has been missing for the hold time. Then ``down_policy`` decides."""
+TOO_OLD: Final = "Permission denied: the server is of a version without access control"
+UNREACHABLE: Final = "Permission denied: no server answers, so the token cannot be checked"
+
+
+class DownPolicy(enum.Enum):
+    """What happens while no server answers: nobody may do anything, everybody may do everything, or the last known rights count."""
+
+    DENY = "deny"
+    ALLOW = "allow"
+    KEEP = "extend-cache"
+
+
+class Rights:
+    """What one token may do and see in this process. After a change of that, ``is_current`` is False for good, and the listeners are
+    called."""
+
+    __slots__ = ("_listeners", "caller", "is_current", "scope", "visible")
+
+    def __init__(self, caller: Caller, visible: Mapping[TopicKind, str]) -> None:
+        """``visible`` names what the token may see of each kind of topic. A kind without a name is seen as everybody sees it. Rights
+        with the same ``scope`` see the same."""
+        self.caller = caller
+        self.is_current = True
+        self.scope = tuple(visible.values())
+        self.visible = visible
+        self._listeners: set[Callable[[], None]] = set()
+
+    def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
+        """The topics as this token may see them."""
+        if not self.visible:
+            return tuple(topics)
+        return tuple(Topic(topic.kind, topic.name, self.visible.get(topic.kind, "")) for topic in topics)
+
+    def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
+        """Calls ``listener`` once, when the rights change. Returns a function that removes it."""
+        self._listeners.add(listener)
+        return lambda: self._listeners.discard(listener)
+
+    def end(self) -> None:
+        """Called when the rights change."""
+        self.is_current = False
+        listeners, self._listeners = self._listeners, set()
+        for listener in listeners:
+            listener()
+
+
+EVERYBODY: Final = Rights(unrestricted(), {})
+"""The rights of requests without a token while access control is off."""
+
+
+class UncheckedRights(Rights):
+    """The rights of a token while access control is off, as far as this process knows. The catalog may know better, so the token shares no
+    answer with another one."""
+
+    __slots__ = ()
+
+    def __init__(self, secret: str) -> None:
+        super().__init__(unrestricted(), {})
+        self.scope = ("unchecked", digest(secret).hex())
+
+
+class RecoveryRights(Rights):
+    """What the recovery token permits by itself: to operate the agent of ``node``, and to see all nodes that this agent knows. These rights
+    show no topic. ``unanswered_ns`` is the time at which no server answered about the secret; 0: the catalog does not know it."""
+
+    __slots__ = ("node", "unanswered_ns")
+
+    def __init__(self, node: str) -> None:
+        rules = [Rule(Resource.AGENT, node, False, Level.WRITE), Rule(Resource.NODE, "", True, Level.READ)]
+        permissions = Permissions([Policy("recovery token", rules)], datacenter="", default=Level.DENY)
+        super().__init__(Caller("recovery token", permissions), {TopicKind.NODES: "recovery token"})
+        self.node = node
+        self.unanswered_ns = 0
+
+    def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
+        raise PermissionDenied(UNREACHABLE if self.unanswered_ns else UNKNOWN_TOKEN)
+
+    def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> Rights:
+        """The rights of a token of the catalog that has the same secret. It sees only its own topics."""
+        rights = Rights(JointCaller(caller, self.caller), visible)
+        rights.scope += self.scope
+        return rights
+
+
+class Tokens(Protocol):
+    """What this module needs of ``TokenWatch``."""
+
+    on_change: Callable[[str], None]
+    touch: Callable[[str], None]
+
+    @property
+    def upstream(self) -> str: ...
+
+    async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None: ...
+
+    def release(self, secret: str) -> None: ...
+
+    def forget(self) -> None: ...
+
+
+class Callers:
+    """The tokens that are used in this process. Without ``down_policy``, access control is off until ``switch``: everybody may do
+    everything here, and only the catalog decides. ``report`` gets the lines of report mode."""
+
+    def __init__(
+        self,
+        tokens: Tokens,
+        datacenter: str,
+        down_policy: DownPolicy | None = None,
+        report: Callable[[str], None] = lambda line: None,
+        clock_ns: Callable[[], int] = time.time_ns,
+    ) -> None:
+        self.is_on = down_policy is not None
+        self.refusal = ""
+        """Why every token of the catalog is refused; empty if they are not."""
+        self.changes = 0
+        """Grows whenever rights begin or end."""
+        self._tokens = tokens
+        tokens.on_change = self._forget
+        self._down_policy = down_policy
+        self._report = report
+        self._clock_ns = clock_ns
+        self._grants = {denies: Grants(datacenter, Level.DENY if denies else Level.WRITE, report) for denies in (True, False)}
+        self._known: dict[str, Rights] = {}
+        self._expiries: dict[str, asyncio.TimerHandle] = {}
+        self._groups: dict[tuple[str, ...], dict[str, None]] = {}
+        """The secrets of the tokens that see the same, by their visible sets."""
+        self._holders: dict[tuple[TopicKind, str], dict[tuple[str, ...], dict[str, None]]] = {}
+        """The groups that have a visible set."""
+        self._recovery: dict[str, RecoveryRights] = {}
+        """The rights of the recovery token, if there is one."""
+
+    def switch(self, *, is_on: bool, refusal: str = "") -> None:
+        """Turns access control on or off, and ends all rights if that is a change. With ``refusal``, no token can be looked up."""
+        self.refusal = refusal
+        if is_on != self.is_on:
+            self.is_on = is_on
+            self.forget_all()
+
+    def set_recovery(self, secret: str, node: str) -> None:
+        """Makes ``secret`` the recovery token for the agent of ``node``; empty: there is none. It works without a server. If another token
+        has the same secret, the secret has the rights of both."""
+        former, self._recovery = self._recovery, {secret: RecoveryRights(node)} if secret else {}
+        for each in (*former, *self._recovery):
+            self._forget(each)
+        for rights in former.values():
+            rights.end()
+
+    def token_of(self, topic: Topic, refused: Container[str] = ()) -> str:
+        """The secret of the newest token that may see the topic, and is not among ``refused``; empty if there is none."""
+        for secrets in reversed(self._holders.get((topic.kind, topic.visible_set), {}).values()):
+            for secret in reversed(secrets):
+                if secret not in refused:
+                    return secret
+        return ""
+
+    def rights_now(self, secret: str) -> Rights | None:
+        """The rights of a token, if they are known. None: await ``rights``."""
+        if not self.is_on:
+            return self._unchecked(secret) if secret else EVERYBODY
+        known = self._known.get(secret)
+        if known is not None:
+            self._tokens.touch(secret)
+        return known
+
+    def _unchecked(self, secret: str) -> Rights:
+        if secret not in self._known:
+            if len(self._known) >= MAX_TOKENS:
+                self._forget(next(iter(self._known)))
+            self._known[secret] = UncheckedRights(secret)
+        return self._known[secret]
+
+    def lost(self) -> None:
+        """Called when this process has lost its server."""
+        if self.is_on and self._down_policy is DownPolicy.DENY:
+            self.forget_all()
+
+    def forget_all(self) -> None:
+        """Ends the rights of all tokens of the catalog. They are looked up again when the token is used again."""
+        ended = [self._remove(secret) for secret in tuple(self._known)]
+        self._tokens.forget()
+        for rights in ended:  # last, so that no listener finds any of them
+            rights.end()
+
+    async def rights(self, secret: str) -> Rights:
+        """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired."""
+        return self.rights_now(secret) or await (self._recovery_rights if secret in self._recovery else self._catalog_rights)(secret)
+
+    async def _recovery_rights(self, secret: str) -> Rights:
+        """Asks the catalog, which may know the secret too. After a question without an answer, requests do not wait for the next one until
+        this process has a server, and ``ASK_S`` has passed."""
+        alone = self._recovery[secret]
+        if alone.unanswered_ns and (not self._tokens.upstream or abs(self._clock_ns() - alone.unanswered_ns) < ASK_S * 1e9):
+            return alone
+        try:
+            if (rights := await self._catalog_rights(secret)) is not EVERYBODY:
+                return rights
+            is_answered = False
+        except (PermissionDenied, Unavailable, Timeout) as error:
+            is_answered = str(error) == UNKNOWN_TOKEN
+        alone.unanswered_ns = 0 if is_answered else self._clock_ns()
+        return alone if alone.is_current else await self.rights(secret)
+
+    async def _catalog_rights(self, secret: str) -> Rights:
+        """Asks the catalog about a token, unless its rights are known."""
+        while (found := self.rights_now(secret)) is None:
+            try:
+                is_fresh = self._down_policy is DownPolicy.DENY
+                grants = await self._tokens.look_up(secret, is_fresh=is_fresh, patience_s=ASK_S, holds=secret not in self._recovery)
+            except BadRequest:  # a server that does not know topics of tokens
+                raise PermissionDenied(TOO_OLD) from None
+            except (Unavailable, Timeout):
+                if not self.is_on:
+                    continue
+                if self.refusal:
+                    raise NotServed(self.refusal) from None
+                if self._tokens.upstream:
+                    raise
+                if self._down_policy is DownPolicy.ALLOW:
+                    return EVERYBODY
+                raise PermissionDenied(UNREACHABLE) from None
+            if not self.is_on:  # the catalog has said so meanwhile
+                continue
+            if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():
+                self._forget(secret)
+                self._tokens.release(secret)
+                raise PermissionDenied(UNKNOWN_TOKEN)
+            await self._keep(secret, grants)
+        return found
+
+    async def while_current(self, secret: str, work: Callable[[Rights], Awaitable[T]]) -> T:
+        """The result of a read with the rights of a token. If these change before it is there, the read begins again with the new ones."""
+        while True:
+            rights = await self.rights(secret)
+            if rights is EVERYBODY:
+                return await work(rights)
+            limit = asyncio.timeout(None)  # it cancels the work, which so needs no task of its own
+            try:
+                async with limit:
+                    forget = rights.listen(partial(limit.reschedule, 0))
+                    try:
+                        result = await work(rights)
+                    finally:
+                        forget()
+            except Exception:
+                if rights.is_current:
+                    raise
+            else:
+                if rights.is_current:
+                    return result
+
+    async def _keep(self, secret: str, grants: TokenGrants) -> None:
+        """Notes the rights of a token, until they change or it expires."""
+        parser = self._grants[grants.denies_by_default]
+        permissions = parser.permissions(grants.token, grants.policies, grants.roles)
+        if permissions is None:
+            await parser.prepare(grants.token, grants.policies, grants.roles, asyncio.to_thread)
+            return  # they may have changed meanwhile
+        accessor_id = grants.token.accessor_id
+        caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
+        visible = {} if accessor_id == ANONYMOUS_TOKEN else _visible_sets(grants)
+        rights = Rights(caller, visible)
+        if (alone := self._recovery.get(secret)) is not None:
+            rights = alone.added_to(caller, visible)
+            self.set_recovery(secret, alone.node)  # ends the rights that the secret had by itself
+        self._forget(secret)
+        self._known[secret] = rights
+        self.changes += 1
+        if grants.token.expiration_time_ns:
+            left_s = (grants.token.expiration_time_ns - self._clock_ns()) / 1e9
+            self._expiries[secret] = asyncio.get_running_loop().call_later(left_s, self._forget, secret)
+        if names := tuple(visible.values()):
+            if names not in self._groups:
+                self._groups[names] = {}
+                for place in visible.items():
+                    self._holders.setdefault(place, {})[names] = self._groups[names]
+            self._groups[names][secret] = None
+
+    def _forget(self, secret: str) -> None:
+        """Ends the rights of a token. They are looked up again when the token is used again."""
+        if secret in self._known:
+            self._remove(secret).end()
+
+    def _remove(self, secret: str) -> Rights:
+        rights = self._known.pop(secret)
+        self.changes += 1
+        if (timer := self._expiries.pop(secret, None)) is not None:
+            timer.cancel()
+        if names := tuple(rights.visible.values()):
+            del self._groups[names][secret]
+            if not self._groups[names]:
+                del self._groups[names]
+                for place in rights.visible.items():
+                    del self._holders[place][names]
+                    if not self._holders[place]:
+                        del self._holders[place]
+        return rights
+
+
+async def present_caller(callers: Callers | None) -> Caller | None:
+    """Who the present task acts for. None: access control is off. Raises ``PermissionDenied`` if the token is unknown."""
+    if callers is None or not callers.is_on:
+        return None
+    return (await callers.rights(TOKEN.get())).caller
+
+
+def _visible_sets(grants: TokenGrants) -> Mapping[TopicKind, str]:
+    """What the token may see of each kind of topic."""
+    catalog, sessions, keys = (name or EVERYTHING for name in (grants.visible_catalog, grants.visible_sessions, grants.visible_keys))
+    return dict.fromkeys(_CATALOG, catalog) | dict.fromkeys(_SESSIONS, sessions) | dict.fromkeys(_KEYS, keys)
+
+
+_SESSIONS: Final = (TopicKind.SESSIONS, TopicKind.SESSION, TopicKind.NODE_SESSIONS)
+_KEYS: Final = (TopicKind.KEY, TopicKind.KEYS, TopicKind.KEY_NAMES)
+_CATALOG: Final = (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SERVICE, TopicKind.NODE, TopicKind.CHECKS)

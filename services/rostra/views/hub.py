@@ -1,0 +1,495 @@
+"""The hub: the views of the catalog in this process, shared by all its roles (docs/architecture.md, "A read").
+
+How to use it
+-------------
+
+The composition creates one ``Hub`` for each process, runs ``await hub.run()`` in its task group, and passes the hub to the roles. They use
+it through the interfaces ``Reader``, ``BarrierReader`` and ``Writer`` (``rostra.views.reader``). ``run`` does not fail if there is
+no catalog: it looks for one until cancelled. Call all methods from the event loop of the process.
+
+- ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
+  topic, it returns None; ``read`` gets it. The first reads of one service or node are questions to the server, or direct calls to a catalog
+  in this process. All other reads subscribe to their topics.
+- ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
+  default reads in one callback. ``barrier_at_once`` is the short way if the leader is in this process.
+- ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
+  data from ``read``.
+- ``write`` returns when the views of this process show the write, or a second after it was applied.
+
+Views are live and shared. Use a ``Reading`` before the next await, and do not modify it. Do not keep views: the hub stops updating a
+view when it releases the topic (after ten idle minutes, or if more topics than the limit are in use).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import math
+import os
+import random
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.common.access.caller import unrestricted
+from rostra.common.access.levels import Resource
+from rostra.common.access.modes import AccessMode
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.identity import Identity
+from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
+from rostra.common.rpc.caller import CLIENT, TOKEN
+from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.telemetry.refusals import Refusals
+from rostra.common.tracing.steps import NO_STEP, STEP
+from rostra.errors import NoLeader, NotReady, NotServed, RostraError
+from rostra.views.agreement import Agreement
+from rostra.views.barriers import Barrier
+from rostra.views.callers import Callers, DownPolicy
+from rostra.views.limits import DEFAULT_LIMITS, HubLimits
+from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
+from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading
+from rostra.views.subscriptions.subscription import Pins, TopicSubscription
+from rostra.views.topic_resolver import TopicResolver
+from rostra.views.upstreams import Upstream, Upstreams
+from rostra.views.view import View
+from rostra.views.waiting_readers import WaitingReaders
+from rostra.views.watch_driver import WatchDriver
+from rostra.views.write_driver import AppliedWrite, WriteDriver
+
+FIRST_SNAPSHOT_S: Final = 1.0
+"""How long a stale read waits for a topic that the hub has never had."""
+ASK_S: Final = (2.5, 1.5)
+"""How long it waits for a service or node, without and with a kept answer, while the hub has a server, which may be busy."""
+ASK_ALONE_S: Final = (FIRST_SNAPSHOT_S, 0.5)
+"""The same with a server that lags behind the hub, or since the loss of the server."""
+MAX_IN_LINE_S: Final = 60.0
+"""How much longer than the hold time a read of keys or sessions may wait behind the subscriptions of others."""
+STILL_RECEIVING: Final = "this agent is still receiving the answer from its server: it is large, or changes too fast"
+
+CATCH_UP_S: Final = 1.0
+"""How long an applied write waits until the views of this process show it. A busy machine needs a part of this time; views without a server
+need all of it."""
+NEAR_TURNS: Final = 20
+"""Turns of the event loop in which a message of a catalog in this process arrives. The next one may come only after a second."""
+WORD_S: Final = 0.050
+"""How long an applied write waits for the next messages of the Watch stream, which usually bring the views far enough. After that, it sends
+a barrier."""
+
+Limit = contextlib.AbstractAsyncContextManager[object]
+
+
+class Hub:
+    """Implements ``BarrierReader`` and ``Writer``. ``role`` is its name in the Hello to catalogs. If ``datacenter`` is another one, they
+    forward the streams there. ``near`` takes the writes, and ``near_topics`` the reads of names, if the catalog is in this process.
+    ``callers`` knows who may see which topics.
+    Without ``down_policy``, this process has no ``acl`` block. ``report_only``: it has one, but fits a catalog without.
+    ``expects_tokens``: access control counts as on until a catalog says otherwise. ``translate`` changes each entry before a view gets
+    it."""
+
+    def __init__(
+        self,
+        upstreams: Upstreams,
+        identity: Identity,
+        *,
+        role: str = "gateway",
+        datacenter: str = "",
+        hold_s: float = HOLD_S,
+        limits: HubLimits = DEFAULT_LIMITS,
+        down_policy: DownPolicy | None = None,
+        report_only: bool = False,
+        expects_tokens: bool = False,
+        near: CatalogWriter | None = None,
+        near_topics: NearTopics | None = None,
+        rng: random.Random | None = None,
+        translate: Callable[[Entry], Entry] | None = None,
+    ) -> None:
+        access = AccessMode.of(enabled=down_policy is not None, report_only=report_only)
+
+        def connect(upstream: Upstream) -> CatalogStreamClient:
+            return CatalogStreamClient(upstream.channel, identity, role, datacenter, access)
+
+        self._hold_s = hold_s
+        if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
+            limits = replace(limits, rest_after_s=math.inf, is_lenient=False)
+        self._limits = limits
+        self._near = near
+        self._near_topics = near_topics
+        self.population = upstreams.population
+        rng = rng or random.Random()
+        self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng)
+        self._write_driver = WriteDriver(upstreams, connect, self._watch_driver, limits=limits, rng=rng)
+        self._subscriptions = self._watch_driver.subscriptions
+        self._subscriptions.translate = translate
+        self._resolver = TopicResolver(self._subscriptions)
+        self.callers = Callers(self._watch_driver.tokens, datacenter or identity.datacenter, down_policy, Refusals())
+        self._subscriptions.token_of = self.callers.token_of
+        self._watch_driver.on_loss = self.callers.lost
+        self._watch_driver.on_other_log = self.callers.forget_all
+        self.callers.switch(is_on=access.has_tokens or expects_tokens)
+        agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
+        self._watch_driver.on_hello, self._write_driver.on_hello = agreement.follow, agreement.check
+        self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
+        self._written = 0
+        """The highest index of a write of this process."""
+        if not datacenter:
+            self._watch_driver.check_cluster = lambda upstream, cluster_id: upstream.check_cluster(cluster_id)
+            LIVE_TOPICS.set_function(lambda: self._subscriptions.live_count)
+            for name, of_keys in (("keys", True), ("catalog", False)):
+                BYTES.labels(name).set_function(partial(self._subscriptions.size, of_keys=of_keys))
+        self._watch_told = False
+        """``AppliedWrite.watch_told`` of the last write."""
+
+    async def run(self) -> None:
+        """Runs the streams until cancelled. Then all waiting calls raise ``NotReady``."""
+        TOKEN.set("")  # the task may have been started by a request; each topic and each write has its own token
+        CLIENT.set("")
+        STEP.set(NO_STEP)
+        try:
+            await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
+        finally:
+            self._waiting_readers.refuse(NotReady("the views have stopped"))
+
+    def _drop_views(self) -> None:
+        self._subscriptions.forget()
+        self.callers.forget_all()
+
+    @property
+    def ready(self) -> bool:
+        """Whether a catalog has answered."""
+        return self._watch_driver.ready
+
+    @property
+    def contact(self) -> Contact:
+        return self._watch_driver.contact
+
+    @property
+    def changes(self) -> int:
+        near_index = self._near_topics.applied_index if self._near_topics is not None else 0
+        return self._subscriptions.changes + self.callers.changes + near_index
+
+    @property
+    def upstream(self) -> str:
+        """Address of the catalog that updates the views now; empty if there is none."""
+        self._watch_driver.attention.use()
+        return self._watch_driver.upstream
+
+    @property
+    def silent(self) -> str:
+        """Address of the last catalog that was given up because it fell silent, and has not answered since; else empty."""
+        self._watch_driver.attention.use()
+        return self._watch_driver.silent
+
+    def no_leader_error(self) -> RostraError:
+        """Returns the error for a request that no catalog has served. It names the cause."""
+        return self._watch_driver.no_leader_error()
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        """Returns the figures for ``rostra info``."""
+        numbers = {
+            "upstream": self._watch_driver.upstream,
+            "cluster_id": self._subscriptions.cluster_id,
+            "topics": str(len(self._subscriptions)),
+            "live_topics": str(self._subscriptions.live_count),
+            "tokens": str(len(self._watch_driver.tokens)),
+            "reconnects": str(self._watch_driver.reconnects),
+        }
+        return {"views": numbers}
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        return self._watch_driver.barrier(consistency)
+
+    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+        return self._watch_driver.barrier_at_once(consistency, requests)
+
+    def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
+        now = asyncio.get_running_loop().time()
+        views: list[View] = []
+        for topic in topics:
+            source = self._subscriptions.get(topic, now)
+            if source is None and (name := self._name_in(topics)) is not None:
+                source = None if name is topic else self._subscriptions.get(name, now)
+                if source is None:
+                    return self._peek_near(name, barrier, now)
+            view, source = (source.view, source) if source is not None else self._resolver.find(topic, now)
+            if source.loaded and (not self._lacks_write(source, now) if barrier is None else self._subscriptions.covers(barrier, source)):
+                views.append(view)
+        if self._subscriptions.has_requests:
+            self._watch_driver.wake()
+        if len(views) < len(topics):
+            return None
+        return self._reading(tuple(views), barrier)
+
+    def _lacks_write(self, source: TopicSubscription, now: float) -> bool:
+        """Writes do not wait for a topic that gets a new snapshot. So stale reads of that topic wait instead, and as long."""
+        return source.reloads_at is not None and self._written > source.view.index and now < source.reloads_at + CATCH_UP_S
+
+    def _reading(self, views: tuple[View, ...], barrier: Barrier | None) -> Reading:
+        return Reading(views, self._watch_driver.contact, barrier.consistency if barrier else Consistency.STALE)
+
+    def _name_in(self, topics: Sequence[Topic]) -> Topic | None:
+        """Returns the topic for a question, if the read is about one service or node."""
+        return self._resolver.name_of(topics[0]) if len(topics) == 1 else None
+
+    def _peek_near(self, name: Topic, barrier: Barrier | None, now: float) -> Reading | None:
+        subscriptions = self._subscriptions
+        if self._near_topics is None or not self._watch_driver.is_near or subscriptions.history.awaited:
+            return None
+        if barrier is not None and not subscriptions.is_of_stream(barrier):
+            return None
+        view = subscriptions.read_near(name, self._near_topics, now)
+        return None if view is None else self._reading((view,), barrier)
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        if consistency is Consistency.STALE:
+            return self.peek(topics) or await self._first(topics, timeout_s)
+        deadline = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else timeout_s)
+        if timeout_s is None:
+            # The usual path needs no timer: the hold time of the batch applies to this request.
+            barrier = self.barrier_at_once(consistency, 1) or await asyncio.shield(self.barrier(consistency))
+            return self.peek(topics, barrier) or await self._fresh(topics, consistency, self._hold(topics, deadline), barrier)
+        return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), None)
+
+    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+        with self._watch_driver.attention.kept():
+            return await self._waiting_readers.wait(tuple(topics), changed, timeout_s)
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        try:
+            applied = await self._write(command, request_id or os.urandom(16), self._hold_s if timeout_s is None else timeout_s)
+        except RostraError as error:
+            count_request(error)
+            raise
+        count_request()
+        if not self.shows(applied.index):
+            await self._show(applied.index, comes_soon=applied.watch_told or self._watch_driver.is_near)
+        return applied.index
+
+    async def _show(self, index: int, *, comes_soon: bool) -> None:
+        if self._watch_driver.is_near:
+            for _ in range(NEAR_TURNS):
+                await asyncio.sleep(0)
+                if self.shows(index):
+                    return
+        if comes_soon:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(WORD_S):
+                    await self._watch_driver.applied.wait_for(index)
+        await self.caught_up(index, timeout_s=CATCH_UP_S)
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        def counted(outcome: Outcome) -> None:
+            count_request(outcome)
+            tell(outcome)
+
+        try:
+            return self._write_soon(command, counted)
+        except RostraError as error:
+            count_request(error)
+            raise
+
+    def _write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        if self._near is not None and not self.callers.refusal:
+            return self._near.write_soon(command, tell)
+
+        def told(ticket: asyncio.Future[AppliedWrite]) -> None:
+            error = ticket.exception()
+            if isinstance(error, RostraError):
+                tell(error)
+            else:
+                applied = ticket.result()
+                self._watch_told = applied.watch_told
+                tell(applied.index)
+
+        self._write_driver.write_soon(prepare_write(command, os.urandom(16)), self._hold_s, told)
+        return True
+
+    def shows(self, index: int) -> bool:
+        self._written = max(self._written, index)
+        driver = self._watch_driver
+        if driver.applied.index < index:
+            driver.update_applied()
+        return driver.applied.index >= index
+
+    async def show(self, index: int) -> None:
+        await self._show(index, comes_soon=self._watch_told or self._watch_driver.is_near)
+
+    async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> AppliedWrite:
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + timeout_s
+        if self._near is not None and not self.callers.refusal:
+            try:
+                return AppliedWrite(await self._near.write(command, request_id=request_id, timeout_s=timeout_s))
+            except NoLeader:
+                pass  # nothing was done; the stream tries again while there is time
+        return await self._write_driver.write(prepare_write(command, request_id), deadline - clock())
+
+    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
+        """Uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
+        process has usually applied the write already; then no barrier is needed."""
+        if not self.shows(index):
+            try:
+                async with asyncio.timeout(timeout_s):
+                    while self._watch_driver.applied.index < index:
+                        await asyncio.shield(self.barrier(Consistency.DEFAULT))
+            except (TimeoutError, RostraError):
+                return False
+        return True
+
+    def _find_views(self, topics: Sequence[Topic]) -> tuple[Reading | None, Sequence[TopicSubscription]]:
+        """Does not end a rest: a wait that is not in the background keeps the hub awake anyway."""
+        now = asyncio.get_running_loop().time()
+        found = [self._resolver.find(topic, now) for topic in topics]
+        sources = [source for _, source in found]
+        if self._subscriptions.has_requests:
+            self._watch_driver.wake()
+        if not all(source.loaded and not self._lacks_write(source, now) for source in sources):
+            return None, sources
+        return Reading(tuple(view for view, _ in found), self._watch_driver.quiet_contact(), Consistency.STALE), sources
+
+    def _source(self, topic: Topic) -> TopicSubscription:
+        return self._resolver.find(topic, asyncio.get_running_loop().time())[1]
+
+    async def _first(self, topics: Sequence[Topic], timeout_s: float | None) -> Reading:
+        longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
+        loop = asyncio.get_running_loop()
+        if reading := await self._reloaded(topics, loop.time() + longest_s):
+            return reading
+        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s)):
+            return reading
+        if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
+            longest_s = max(longest_s, self._hold_s)  # they may be large, or wait behind thousands of others
+        deadline = loop.time() + longest_s
+        limit = self._hold(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
+        with Pins() as pins:
+            try:
+                async with limit:  # only this way tells if the server refuses a topic
+                    await self._live([topic for topic in topics if not self._source(topic).loaded], pins)
+            except TimeoutError:
+                if any(source.parts is not None and not source.loaded for source in pins):
+                    raise NotReady(STILL_RECEIVING) from None
+        return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - loop.time()))
+
+    def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
+        """The time limit of a read whose caller has set none."""
+        return self._in_line(deadline) if any(topic.kind in KEYS_AND_SESSIONS for topic in topics) else asyncio.timeout_at(deadline)
+
+    @contextlib.asynccontextmanager
+    async def _in_line(self, deadline: float) -> AsyncIterator[None]:
+        """Ends the block at the deadline, but not while the read may wait for its turn in a line of subscriptions that moves."""
+        loop = asyncio.get_running_loop()
+        timer: asyncio.TimerHandle
+
+        def look(passed: int) -> None:
+            nonlocal timer
+            if self._subscriptions.keys_passed > passed and loop.time() < deadline + MAX_IN_LINE_S:
+                timer = loop.call_later(self._hold_s, look, self._subscriptions.keys_passed)
+            else:
+                limit.reschedule(loop.time())
+
+        async with asyncio.timeout(None) as limit:
+            timer = loop.call_at(deadline, look, self._subscriptions.keys_passed)
+            try:
+                yield
+            finally:
+                timer.cancel()
+
+    async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
+        """Waits for topics that may lack a write of this process. Returns None if there are none, or if others are missing."""
+        now = asyncio.get_running_loop().time()
+        sources = (self._subscriptions.get(self._resolver.name_of(topic) or topic, now) for topic in topics)
+        behind = [source for source in sources if source is not None and self._lacks_write(source, now)]
+        if not behind:
+            return None
+        with Pins() as pins, contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline):
+                await self._live([source.topic for source in behind], pins)
+        for source in behind:
+            source.reloads_at = None
+        return self.peek(topics)
+
+    async def _fresh(self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None) -> Reading:
+        """Waits alternately for the topics to be live and for a barrier, until one barrier covers all topics."""
+        with Pins() as pins:
+            try:
+                async with limit:
+                    while True:
+                        if barrier is not None:
+                            if (name := self._name_in(topics)) is None:
+                                await self._live(topics, pins)
+                            elif reading := await self._ask(name, barrier, pins):
+                                return reading
+                            if reading := self.peek(topics, barrier):
+                                return reading
+                        barrier = await asyncio.shield(self.barrier(consistency))
+                        if reading := self.peek(topics, barrier):
+                            return reading
+            except TimeoutError:
+                if self._watch_driver.contact.known_leader and any(source.parts is not None for source in pins):
+                    raise NotServed(STILL_RECEIVING) from None
+                raise self._watch_driver.no_leader_error() from None
+
+    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins) -> Reading | None:
+        """Returns the answer to a question that is sent after this call. Returns None if the topic is subscribed instead, and live, or if
+        the barrier is of another stream."""
+        subscriptions = self._subscriptions
+        since = subscriptions.position()
+        asked = pins.add(subscriptions.ask(name, asyncio.get_running_loop().time()))
+        try:
+            await self._watch_driver.live(asked)
+        except asyncio.CancelledError:
+            pins.remove(asked)
+            subscriptions.give_up(asked)
+            raise
+        is_fresh = asked.answered_at > since and (barrier is None or subscriptions.is_of_stream(barrier))
+        return self._reading((asked.view,), barrier) if is_fresh else None
+
+    async def _ask_or_recall(self, name: Topic, timeout_s: float | None) -> Reading | None:
+        """``_ask`` for a stale read. If no server answers, returns the kept view, or raises ``NotReady``."""
+        now, lost_at = asyncio.get_running_loop().time(), self._watch_driver.lost_at
+        is_served = self._watch_driver.upstream and not self._subscriptions.history.awaited
+        patience_s = (ASK_S if is_served else ASK_ALONE_S)[self._recall(name) is not None]
+        deadline = min(math.inf if timeout_s is None else now + timeout_s, (now if lost_at is None else lost_at) + patience_s)
+        if deadline > now:
+            with Pins() as pins, contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(deadline):
+                    return await self._ask(name, None, pins) or self.peek((name,))
+            self._watch_driver.probe()
+        reading = self._recall(name)
+        if reading is None:
+            raise NotReady("no catalog has answered yet")
+        return reading
+
+    def _recall(self, name: Topic) -> Reading | None:
+        """Returns the kept view, with its age. An empty one counts as unknown, because the name may exist by now."""
+        kept = self._subscriptions.kept(name)
+        if kept is None or kept.kept_at is None or not len(kept.view) or not self._may_still_see(kept):
+            return None
+        contact, age_ms = self.contact, round((asyncio.get_running_loop().time() - kept.kept_at) * 1000)
+        contact = replace(contact, known_leader=False, last_contact_ms=max(contact.last_contact_ms, age_ms))
+        return Reading((kept.view,), contact, Consistency.STALE)
+
+    def _may_still_see(self, kept: TopicSubscription) -> bool:
+        """Only the topics of the anonymous token keep their name when its rights change."""
+        if kept.topic.visible_set or not self.callers.is_on:
+            return True
+        rights = self.callers.rights_now("")
+        seen = None if rights is None else rights.caller.visible_set(Resource.NODE, Resource.SERVICE)
+        return seen in (kept.visible_set, unrestricted().visible_set(Resource.NODE, Resource.SERVICE))
+
+    async def _live(self, topics: Sequence[Topic], pins: Pins) -> None:
+        """Waits until all topics are live. The topics are pinned: if reads ask for more
+        topics than the hub may have, they would otherwise evict each other's topics forever."""
+        for topic in topics:
+            while pins.add(source := self._source(topic)).live_at is None:
+                await self._watch_driver.live(source)
+
+    async def _sweep(self) -> None:
+        while True:
+            await asyncio.sleep(self._limits.idle_s / 8)
+            self._subscriptions.sweep(asyncio.get_running_loop().time())
+            self._watch_driver.settle()

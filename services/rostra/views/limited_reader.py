@@ -1,0 +1,57 @@
+"""Reads the views with the rights of a token, for roles that act for an agent and not for a request."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.topics import Topic
+from rostra.errors import RostraError
+from rostra.views.callers import Callers, Rights
+from rostra.views.reader import Reader, Reading
+
+
+class LimitedReader:
+    """Implements ``Reader``. ``secret`` returns the token at each read. All methods but ``peek`` raise ``PermissionDenied`` if it is
+    unknown."""
+
+    def __init__(self, reader: Reader, callers: Callers, secret: Callable[[], str]) -> None:
+        self._reader = reader
+        self._callers = callers
+        self._secret = secret
+
+    @property
+    def contact(self) -> Contact:
+        return self._reader.contact
+
+    @property
+    def changes(self) -> int:
+        return self._reader.changes
+
+    def peek(self, topics: Sequence[Topic]) -> Reading | None:
+        rights = self._callers.rights_now(self._secret())
+        return None if rights is None else self._reader.peek(rights.see(topics))
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        """Reads again if the rights have changed meanwhile."""
+        secret = self._secret()
+        while True:
+            rights = await self._callers.rights(secret)
+            try:
+                reading = await self._reader.read(rights.see(topics), consistency, timeout_s=timeout_s)
+            except RostraError:
+                if rights.is_current:
+                    raise
+            else:
+                if rights.is_current:
+                    return reading
+
+    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+        clock = asyncio.get_running_loop().time
+        end = clock() + timeout_s
+
+        async def wait(rights: Rights) -> Reading:
+            return await self._reader.wait(rights.see(topics), changed, timeout_s=max(0.0, end - clock()))
+
+        return await self._callers.while_current(self._secret(), wait)

@@ -1,0 +1,141 @@
+"""The interfaces of a hub for the roles: read the views, wait for a change, and write."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol, TypeAlias
+
+from rostra.common.model.changes import Command
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.history import Place
+from rostra.common.model.topics import Topic
+from rostra.common.role_clients.messages import SnapshotPart
+from rostra.errors import RostraError
+from rostra.views.barriers import Barrier
+from rostra.views.view import View
+
+
+class Reading(NamedTuple):
+    """The result of a read: one view for each topic, in the order of the request. When the reading was made, the views were at least as
+    fresh as requested.
+
+    Views are live: read them before the next await. The view of a name that does not exist is empty.
+    """
+
+    views: tuple[View, ...]
+    contact: Contact
+    consistency: Consistency
+
+
+class Reader(Protocol):
+    """The read side of a hub."""
+
+    @property
+    def contact(self) -> Contact:
+        """How fresh the catalog behind the views is, by its last message."""
+        ...
+
+    @property
+    def changes(self) -> int:
+        """Changes whenever a view is changed, added or released. While it stays the same, everything derived from views stays valid."""
+        ...
+
+    def peek(self, topics: Sequence[Topic]) -> Reading | None:
+        """Returns the current views at once, without a check of their freshness; None if this process does not have one of them."""
+        ...
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        """Returns the views, as fresh as ``consistency`` demands. Default and consistent reads wait up to ``timeout_s`` (None: the hold
+        time) for a leader, then raise ``NoLeader``. A stale read returns the current views, or raises ``NotReady`` if there never was a
+        snapshot. If no server answers about one service or node, it returns the last answer, with its age in ``contact``."""
+        ...
+
+    async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
+        """Returns the views as soon as ``changed`` returns True for them, or after ``timeout_s``."""
+        ...
+
+
+class BarrierReader(Reader, Protocol):
+    """A ``Reader`` that also splits default and consistent reads into two halves, so that one callback can answer all reads of a batch."""
+
+    def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
+        """Returns the barrier for a default or consistent read that arrives now. All reads of a batch share the future: await it through
+        ``asyncio.shield`` or add a callback, and never cancel it. The future fails with ``NoLeader`` after the hold time. While it is known
+        that there is no leader, this method raises ``NoLeader`` at once."""
+        ...
+
+    def barrier_at_once(self, consistency: Consistency, requests: int) -> Barrier | None:
+        """Returns a barrier for reads that have already arrived, if that needs neither another server nor a turn of the event loop.
+        Otherwise returns None; call ``barrier`` then. ``requests`` is the number of these reads, for the metrics."""
+        ...
+
+    def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
+        """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
+        ...
+
+
+class NearTopics(Protocol):
+    """The catalog of this process, for reads of one service or node. Their names are in lower case."""
+
+    @property
+    def applied_index(self) -> int: ...
+
+    @property
+    def place(self) -> Place: ...
+
+    def version(self, topic: Topic) -> tuple[int, int]:
+        """Changes whenever ``read`` may return something else."""
+        ...
+
+    def read(self, topic: Topic, secret: str, seen: Place) -> SnapshotPart | None:
+        """Returns what the token may see of a topic, made of the catalog's own records. Returns None if the topic is large, the token is
+        not known yet, or the log may lack the entry ``seen``: the stream has to bring the topic then."""
+        ...
+
+
+Outcome: TypeAlias = int | RostraError
+"""The log index of a command, or why it was refused."""
+
+
+class CatalogWriter(Protocol):
+    """The catalog of this process, for writes."""
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        """Proposes ``command``. Returns its log index when this catalog has applied it. Raises the same errors as ``Writer.write``."""
+        ...
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        """``write`` without a wait: calls ``tell`` with the outcome. Returns False, and does nothing, if that is not possible. ``tell``
+        must not write anything itself."""
+        ...
+
+
+class Writer(Protocol):
+    """The write side of a hub."""
+
+    async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
+        """Proposes ``command``. Returns its log index when it is applied and the views of this process have reached it, at most a second
+        after it was applied. Raises the error of the catalog if it refuses the command (``BadRequest``, …), or ``NoLeader``, ``Busy`` or
+        ``UnknownOutcome``. An empty ``request_id`` is replaced by a random one."""
+        ...
+
+    async def caught_up(self, index: int, *, timeout_s: float) -> bool:
+        """Waits until the views have reached ``index``. Returns whether they did within ``timeout_s``."""
+        ...
+
+
+class BatchWriter(Writer, Protocol):
+    """The same, and writes without a wait. After these, the views may be behind."""
+
+    def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
+        """As ``CatalogWriter.write_soon``."""
+        ...
+
+    def shows(self, index: int) -> bool:
+        """Whether the views have reached ``index``."""
+        ...
+
+    async def show(self, index: int) -> None:
+        """Waits until they have, as long as ``write`` does."""
+        ...

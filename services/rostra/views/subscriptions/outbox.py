@@ -1,0 +1,77 @@
+"""The order of the requests on a Watch stream: subscriptions of discovery, then questions, then subscriptions of keys and sessions."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from typing import Final
+
+from rostra.common.model.history import History
+from rostra.common.model.topics import KEYS_AND_SESSIONS
+from rostra.common.role_clients.messages import Subscribe, Unsubscribe
+from rostra.views.subscriptions.subscription import TopicSubscription
+
+MAX_COMING: Final = 128
+"""Most subscriptions of keys and sessions that the server has not answered yet. Barriers and discovery wait behind no more than these."""
+
+
+class Outbox:
+    """``subscribe`` gives a topic its number on the stream, and returns its request. It is called when the turn of the topic has come."""
+
+    def __init__(self, history: History, subscribe: Callable[[TopicSubscription], Subscribe]) -> None:
+        self._history = history
+        self._subscribe = subscribe
+        self._ready: deque[Subscribe | Unsubscribe] = deque()
+        self._questions: OrderedDict[TopicSubscription, None] = OrderedDict()
+        self._keys: OrderedDict[TopicSubscription, None] = OrderedDict()
+        self._coming: set[TopicSubscription] = set()
+        """Subscriptions of keys and sessions that were sent, until the first answer."""
+        self.passed = 0
+        """How many of these were answered while others waited to be sent."""
+
+    def __bool__(self) -> bool:
+        return bool(self._ready) or self._question_is_due() or self._key_is_due()
+
+    def add(self, subscription: TopicSubscription) -> None:
+        if subscription.is_question:
+            self._questions[subscription] = None
+        elif subscription.topic.kind in KEYS_AND_SESSIONS:
+            self._keys[subscription] = None
+        else:
+            self._ready.append(self._subscribe(subscription))
+
+    def take(self) -> Subscribe | Unsubscribe | None:
+        """Returns the next request to send, or None."""
+        if self._ready:
+            return self._ready.popleft()
+        if self._question_is_due():
+            return self._subscribe(self._questions.popitem(last=False)[0])
+        if self._key_is_due():
+            subscription, _ = self._keys.popitem(last=False)
+            self._coming.add(subscription)
+            return self._subscribe(subscription)
+        return None
+
+    def answered(self, subscription: TopicSubscription) -> None:
+        """Frees the place of a subscription among those in flight."""
+        self.passed += bool(self._keys) and subscription in self._coming
+        self._coming.discard(subscription)
+
+    def withdraw(self, subscription: TopicSubscription) -> None:
+        """Drops the request of a topic, or ends its subscription if it has a number."""
+        self._questions.pop(subscription, None)
+        self._keys.pop(subscription, None)
+        self._coming.discard(subscription)
+        if subscription.number:
+            self._ready.append(Unsubscribe(subscription.number))
+
+    def clear(self) -> None:
+        for each in (self._ready, self._questions, self._keys, self._coming):
+            each.clear()
+
+    def _question_is_due(self) -> bool:
+        """A server that lags behind this process gets no question: it might deny a new name."""
+        return bool(self._questions) and not self._history.awaited
+
+    def _key_is_due(self) -> bool:
+        return bool(self._keys) and len(self._coming) < MAX_COMING

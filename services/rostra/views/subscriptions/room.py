@@ -1,0 +1,130 @@
+"""Keeps the topics of a hub within their limits (docs/design/views.md#limits-in-bytes).
+
+Topics are released when they have been idle for a while, or, least recently used first, when there are too many. A pinned topic is never
+released, and takes nobody's place. The views of keys and sessions have a limit in bytes, and all others have another. So what programs
+watch never displaces discovery.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Final
+
+from rostra.common.model.topics import ENTRY_BYTES, KEYS_AND_SESSIONS, NAMED, Entry, Topic, TopicKind, weight
+from rostra.errors import Busy
+from rostra.views import metrics
+from rostra.views.subscriptions.subscription import TopicSubscription
+from rostra.views.view import name_bytes, size_of
+
+UNREAD_S: Final = 2.0
+UNREAD_BYTES: Final = 32 * 1024
+"""A topic that nobody has read for this time is released when its changes since are larger than this, and than a new snapshot."""
+REFUSED_S: Final = 10.0
+"""How long a topic is refused after there was no room for it, so that it is not fetched again for each request."""
+
+_DISCOVERY: Final = frozenset({TopicKind.NODES, TopicKind.SERVICES, TopicKind.CHECKS, *NAMED})
+
+
+class Room:
+    """``release`` removes an idle topic from ``topics``, and ``refuse`` one that is in use."""
+
+    def __init__(
+        self,
+        topics: Mapping[Topic, TopicSubscription],
+        release: Callable[[TopicSubscription], None],
+        refuse: Callable[[TopicSubscription, Busy], None],
+        *,
+        max_topics: int,
+        view_bytes: int,
+    ) -> None:
+        self._topics = topics
+        self._release = release
+        self._refuse = refuse
+        self._max_topics = self._trim_at = max_topics
+        self._pinned = self._pinned_before = 0
+        """Most keys and sessions that were pinned at a time since the last sweep, and before it. As many may be idle: thousands of watchers
+        that got their answers together are about to ask again."""
+        self._view_bytes = view_bytes
+        self._room = {True: view_bytes, False: view_bytes}
+        """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""
+        self._refused: dict[int, tuple[float, str]] = {}
+        """By the hash of the topic, because its name may be what there was no room for."""
+
+    def size(self, *, of_keys: bool) -> int:
+        return _size(self._alike(of_keys=of_keys))
+
+    def note_refusal(self, topic: Topic, error: Busy, now: float) -> None:
+        """Makes ``admit`` repeat the error for ``REFUSED_S``."""
+        self._refused[hash(topic)] = (now + REFUSED_S, str(error))
+
+    def admit(self, topic: Topic, now: float) -> None:
+        """Raises ``Busy`` if there was no room for the topic lately."""
+        if self._refused and now < (refused := self._refused.get(hash(topic), (now, "")))[0]:
+            raise Busy(refused[1], retry_after_s=refused[0] - now)
+
+    def make_place(self) -> None:
+        """Call it before a topic is added."""
+        if len(self._topics) >= self._trim_at:
+            self._trim()
+
+    def sweep(self, now: float, idle_s: float) -> None:
+        """Releases the topics that are idle, and counts the others again."""
+        for subscription in [each for each in self._topics.values() if not each.pins and now - each.last_used >= idle_s]:
+            self._release(subscription)
+        self._refused = {key: refused for key, refused in self._refused.items() if now < refused[0]}
+        self._pinned, self._pinned_before = 0, self._pinned
+        self._trim()
+        for of_keys in self._room:
+            self._fit(of_keys=of_keys)
+
+    def changed_unread(self, unread: Sequence[TopicSubscription], changed: Iterable[Entry]) -> None:
+        """Releases topics whose changes have cost more since the last read than the next read would."""
+        size = ENTRY_BYTES + sum(map(weight, changed))
+        for each in unread:
+            each.unread = size + (each.unread if each.unread_since == each.last_used else 0)
+            each.unread_since = each.last_used
+            if each.unread > max(UNREAD_BYTES, each.view.size):
+                self._release(each)
+
+    def grew(self, subscription: TopicSubscription, size: int) -> None:
+        """Takes note that a view has grown by ``size`` bytes. This may release or refuse any topic."""
+        of_keys = subscription.topic.kind in KEYS_AND_SESSIONS
+        self._room[of_keys] -= size
+        if self._room[of_keys] < 0:
+            self._fit(of_keys=of_keys)
+
+    def _fit(self, *, of_keys: bool) -> None:
+        """Counts the views. If they are too large, releases idle ones down to 7/8 of the limit, and then refuses the largest in use."""
+        while (size := _size(alike := self._alike(of_keys=of_keys))) > self._view_bytes:
+            idle = sorted((each for each in alike if not each.pins), key=lambda each: each.last_used)
+            for each in idle or sorted(alike, key=lambda each: -_size((each,))):
+                size -= _size((each,))
+                (self._release if idle else self._refuse_largest)(each)
+                if size <= (self._view_bytes * 7 // 8 if idle else self._view_bytes):
+                    break
+        self._room[of_keys] = max(self._view_bytes - size, self._view_bytes // 64)
+
+    def _refuse_largest(self, subscription: TopicSubscription) -> None:
+        what = "keys and sessions" if subscription.topic.kind in KEYS_AND_SESSIONS else "parts of the catalog"
+        text = f"the watched {what} need more than {self._view_bytes} bytes at this agent (limits.max_view_bytes); this is the largest"
+        metrics.TOO_LARGE.inc()
+        self._refuse(subscription, Busy(text, retry_after_s=REFUSED_S))
+
+    def _alike(self, *, of_keys: bool) -> list[TopicSubscription]:
+        return [each for each in self._topics.values() if (each.topic.kind in KEYS_AND_SESSIONS) is of_keys]
+
+    def _trim(self) -> None:
+        """Makes room for several topics at a time, so that the search for the least recently used costs little for each."""
+        step = max(1, self._max_topics // 32)
+        free = sorted((each for each in self._topics.values() if not each.pins), key=lambda each: each.last_used)
+        self._pinned = max(self._pinned, sum(each.topic.kind not in _DISCOVERY for each in self._topics.values() if each.pins))
+        returning = max(self._pinned, self._pinned_before) + 2 * step
+        for is_discovery, most in ((True, self._max_topics), (False, max(self._max_topics, returning))):
+            alike = [each for each in free if (each.topic.kind in _DISCOVERY) is is_discovery]
+            for subscription in alike[: max(0, len(alike) - most + step)][: 8 * step]:
+                self._release(subscription)
+        self._trim_at = max(self._max_topics, len(self._topics) + step)
+
+
+def _size(subscriptions: Sequence[TopicSubscription]) -> int:
+    return size_of(each.view for each in subscriptions) + sum(each.parts_size + name_bytes(each.topic) for each in subscriptions)

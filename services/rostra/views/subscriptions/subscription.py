@@ -1,0 +1,127 @@
+"""The state of one topic in a hub."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from rostra.common.model.topics import Entry, Topic
+from rostra.errors import RostraError
+from rostra.views.view import View
+
+EVERYTHING: Final = "*"
+"""The visible set of topics for tokens that may see everything. Without one, a topic shows what the anonymous token may see."""
+
+
+class TopicSubscription:
+    """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
+    the view has a snapshot, and may be read.
+
+    ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
+    and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
+    ``offered``: the server may resume the topic instead of sending a snapshot.
+    ``resumes_to`` is the index that the deltas of a resumed topic have to reach.
+
+    ``is_question``: the request on the stream asks only once; its ``subscribed_at`` is 0 until it is sent. ``questions`` counts them, and
+    ``answered_at`` is the position at which the last answered one was sent. ``kept_at`` is the time of a kept view, until the view is
+    ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process.
+
+    ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
+    the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
+    subscription. ``refusal`` is why the topic was given up, unless its rights changed. ``refused`` are the secrets that the server has
+    not accepted for the topic since its last answer.
+    """
+
+    __slots__ = (
+        "answered_at",
+        "is_question",
+        "kept_at",
+        "last_used",
+        "live_at",
+        "loaded",
+        "may_share",
+        "number",
+        "offered",
+        "parts",
+        "parts_size",
+        "pins",
+        "questions",
+        "refusal",
+        "refused",
+        "reloads_at",
+        "resumes_to",
+        "subscribed_at",
+        "token",
+        "topic",
+        "unread",
+        "unread_since",
+        "version",
+        "view",
+        "visible_set",
+    )
+
+    def __init__(self, topic: Topic, now: float) -> None:
+        self.topic = topic
+        self.view = View(topic)
+        self.loaded = False
+        self.last_used = now
+        self.pins = 0
+        self.visible_set = ""
+        self.is_question = False
+        self.questions = self.answered_at = 0
+        self.kept_at: float | None = None
+        self.version: object = None
+        self.unread, self.unread_since = 0, now
+        self.may_share = True
+        self.refusal: RostraError | None = None
+        self.refused: tuple[str, ...] = ()
+        self.forget_stream()
+
+    def forget_stream(self) -> None:
+        """Resets all that belongs to the stream."""
+        self.number = 0
+        self.subscribed_at = 0
+        self.token = ""
+        self.live_at: int | None = None
+        self.parts: list[Entry] | None = None
+        self.parts_size = 0
+        self.reloads_at: float | None = None
+        self.offered = False
+        self.resumes_to: int | None = None
+
+    def drop(self) -> None:
+        """Empties the view, because its readers may no longer see it."""
+        self.outdate()
+        self.view.drop()
+
+    def outdate(self) -> None:
+        """Lets nobody read the view until its next snapshot."""
+        self.loaded, self.kept_at, self.answered_at = False, None, 0
+
+
+class Pins:
+    """A context that keeps its subscriptions from being released."""
+
+    def __init__(self) -> None:
+        self._held: dict[TopicSubscription, None] = {}
+
+    def __iter__(self) -> Iterator[TopicSubscription]:
+        return iter(self._held)
+
+    def __enter__(self) -> Pins:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        for subscription in self._held:
+            subscription.pins -= 1
+
+    def add(self, subscription: TopicSubscription) -> TopicSubscription:
+        """Pins a subscription. Adding it again has no effect."""
+        if subscription not in self._held:
+            self._held[subscription] = None
+            subscription.pins += 1
+        return subscription
+
+    def remove(self, subscription: TopicSubscription) -> None:
+        del self._held[subscription]
+        subscription.pins -= 1

@@ -1,0 +1,466 @@
+"""The states of topics on a Watch stream: subscribed, live, resumed on the next stream, released.
+
+Each event of the stream is a method call, which updates the views (``rostra.views.view``); ``take`` returns the requests to send.
+Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and keeps nothing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Container, Iterator
+from typing import Final
+
+from rostra.common.access.caller import UNKNOWN_TOKEN
+from rostra.common.model.history import History, Place, Relation
+from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
+from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
+from rostra.errors import Busy, PermissionDenied, Resync
+from rostra.views.barriers import Barrier
+from rostra.views.limits import DEFAULT_LIMITS
+from rostra.views.reader import NearTopics
+from rostra.views.subscriptions.kept import MAX_MISSING, Kept
+from rostra.views.subscriptions.outbox import Outbox
+from rostra.views.subscriptions.room import UNREAD_S, Room
+from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
+from rostra.views.view import View, name_bytes
+
+QUESTIONS: Final = 2
+"""A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
+
+
+class Subscriptions:
+    """All topics of a hub. ``positions`` is shared with the hub's barriers.
+
+    The methods ``snapshot``, ``delta`` and ``resumed`` take events of the stream. They return the subscription if the event made it live,
+    or answered its question. They raise ``Resync`` if the server broke the protocol; the stream is useless then.
+    """
+
+    def __init__(
+        self,
+        positions: Iterator[int],
+        *,
+        max_topics: int,
+        idle_s: float,
+        kept_bytes: int = DEFAULT_LIMITS.kept_bytes,
+        view_bytes: int = DEFAULT_LIMITS.view_bytes,
+    ) -> None:
+        self._positions = positions
+        self._idle_s = idle_s
+        self._topics: dict[Topic, TopicSubscription] = {}
+        self._kept = Kept(kept_bytes)
+        self._room = Room(self._topics, self._release, self._refuse, max_topics=max_topics, view_bytes=view_bytes)
+        self.clock: Callable[[], float] = lambda: 0.0
+        self._missing_subscribed = 0
+        self._lists: set[TopicSubscription] = set()
+        self._numbers: dict[int, TopicSubscription] = {}
+        self._last_number = 0
+        self.token_of: Callable[[Topic, Container[str]], str] = lambda topic, refused: ""
+        """Returns the secret of a token that may see the topic, other than the given ones."""
+        self.translate: Callable[[Entry], Entry] | None = None
+        self.dropped: deque[TopicSubscription] = deque()
+        """Topics that were released because of the rights of their token or with a ``refusal``, for the driver."""
+        self.settled: deque[TopicSubscription] = deque()
+        """Further topics whose readers need not wait any longer, for the driver."""
+        self._opened_at: int | None = None
+        self.cluster_id = ""
+        self.history = History()
+        self._outbox = Outbox(self.history, self._subscribe)
+        self.changes = 0
+        """Grows with every change of a view, and with every view that is added or released."""
+        self.takes_questions = True
+        """Whether the last server answers questions. One of version 0.2 takes each for a subscription."""
+
+    def __len__(self) -> int:
+        return len(self._topics)
+
+    def get(self, topic: Topic, now: float) -> TopicSubscription | None:
+        """Returns the subscription or the open question of a topic, if there is one."""
+        found = self._topics.get(topic)
+        if found is not None:
+            found.last_used = now
+        return found
+
+    def get_or_add(self, topic: Topic, now: float) -> TopicSubscription:
+        """Returns the subscription of a topic, and creates it if necessary. Raises ``Busy`` if there was no room for it lately."""
+        found = self._topics.get(topic)
+        if found is None or found.is_question:
+            self._room.admit(topic, now)
+            found = self._add(topic, now)
+            self._request(found, once=False)
+        found.last_used = now
+        return found
+
+    def ask(self, topic: Topic, now: float) -> TopicSubscription:
+        """Asks about a service or node, or subscribes to it if it was asked often enough. A question that has been sent is asked again,
+        because its answer may be older than this call."""
+        found = self._topics.get(topic)
+        if found is None or (found.is_question and found.subscribed_at):
+            found = self._add(topic, now)
+            found.questions = 1 if now - found.last_used >= self._idle_s else found.questions + 1
+            is_missing = not len(found.view)
+            once = found.questions <= QUESTIONS or (is_missing and self._missing_subscribed >= MAX_MISSING) or self.history.awaited > 0
+            self._missing_subscribed += is_missing and not once
+            self._request(found, once=once)
+        found.last_used = now
+        return found
+
+    def give_up(self, subscription: TopicSubscription) -> None:
+        """Withdraws an open question that nobody waits for."""
+        if subscription.is_question and not subscription.pins and self._topics.get(subscription.topic) is subscription:
+            self._release(subscription)
+
+    def position(self) -> int:
+        """Returns a position after all events so far."""
+        return next(self._positions)
+
+    def is_of_stream(self, barrier: Barrier) -> bool:
+        """Whether the barrier was reached on the present stream."""
+        return self._opened_at is not None and barrier.sent_at > self._opened_at
+
+    def kept(self, topic: Topic) -> TopicSubscription | None:
+        """Returns the topic if it has a kept view."""
+        found = self._topics.get(topic) or self._kept.get(topic)
+        return None if found is None or found.kept_at is None else found
+
+    def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
+        """Returns the view of a service or node that is not subscribed, as the catalog of this process has it now. Returns None if the
+        stream has to bring it. Entries that have not changed stay in the view, with all that was rendered from them."""
+        version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
+        if found is not None and found.version == version:
+            found.kept_at = now
+            return found.view
+        content = near.read(topic, self.token_of(topic, ()), self.history.place)
+        if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
+            return None
+        found = self._kept.take(topic) or TopicSubscription(topic, now)
+        self.history.reached(near.place)
+        view, keys = found.view, {entry.key for entry in content.entries}
+        view.hides = content.hides
+        if view.history != self.history.name or found.visible_set != content.visible_set:
+            view.drop()
+            view.load(self.history.name, content.index, content.entries)
+        else:
+            gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
+            view.apply(content.index, [*gone, *(entry for entry in content.entries if view.get(entry.key) != entry)])
+        found.version, found.visible_set, found.kept_at = version, content.visible_set, now
+        self._kept.share(found)
+        self._kept.put(found)
+        return view
+
+    def covers(self, barrier: Barrier, subscription: TopicSubscription) -> bool:
+        """Whether the view is as fresh as the barrier proves.
+
+        This is so if the topic was live before the barrier was sent, because its deltas then arrived before the answer. It is also so if
+        the topic was subscribed after the answer, because the server then took the snapshot from a state that had reached the barrier. A
+        topic whose snapshot was in progress is not covered, no matter where in the stream the answer was.
+        """
+        if self._opened_at is None or barrier.sent_at < self._opened_at or subscription.live_at is None:
+            return False
+        return subscription.live_at < barrier.sent_at or subscription.subscribed_at > barrier.reached_at
+
+    @property
+    def lists_live(self) -> bool:
+        """Whether a stream is open, and has resumed the lists of nodes and services, if this process has them."""
+        return self._opened_at is not None and not self._lists
+
+    @property
+    def live_count(self) -> int:
+        return sum(subscription.live_at is not None for subscription in self._topics.values())
+
+    def open(self, cluster_id: str, relation: Relation = Relation.SAME) -> None:
+        """Starts a stream: subscribes to every topic, the lists first. A topic is resumed if its view is of the server's log. ``relation``
+        is what the server says about ``history.place``. Raises ``Resync`` if the server would take a view back in time."""
+        if cluster_id != self.cluster_id or relation is Relation.OTHER:
+            self.forget()
+        elif relation is Relation.UNKNOWN:
+            self.history.begin(self.history.place)
+        elif relation is Relation.AHEAD and any(each.loaded and each.view.history != self.history.name for each in self._topics.values()):
+            raise Resync("the server lags behind views that have to be loaded again")
+        elif relation is Relation.AHEAD:
+            self._forget_kept(self.history.name)
+        self.history.opened()
+        self._opened_at, self.cluster_id = next(self._positions), cluster_id
+        lists = [each for each in map(self._topics.get, (NODES, SERVICES)) if each is not None]
+        for subscription in (*lists, *self._topics.values()):
+            if subscription.number == 0:
+                self._request(subscription, once=subscription.is_question)
+        self._lists.update(each for each in lists if each.loaded)
+
+    def widen(self) -> None:
+        """Releases the topics that a server of version 0.2 does not know. Their readers then find the larger ones."""
+        for subscription in [each for each in self._topics.values() if for_older_server(each.topic) is not each.topic]:
+            self._withdraw(subscription)
+            self.settled.append(subscription)
+
+    def size(self, *, of_keys: bool) -> int:
+        """About how many bytes of memory the views of keys and sessions take, or all others. Kept views do not count."""
+        return self._room.size(of_keys=of_keys)
+
+    def forget(self) -> None:
+        """Lets no view be read until its next snapshot, because the log that it shows is gone. The entries stay until then, so that a
+        reader that already has the view does not find it empty. The caller must close the stream, if there is one."""
+        self.history.begin(Place())
+        self.changes += 1
+        for subscription in self._topics.values():
+            subscription.loaded = False
+        self._forget_kept(self.history.name)
+
+    def _forget_kept(self, history: str) -> None:
+        """Forgets the kept views that are not of this history."""
+        for subscription in (*self._topics.values(), *self._kept):
+            if not subscription.loaded and subscription.view.history != history:
+                subscription.outdate()
+                self._kept.take(subscription.topic)
+
+    def close(self) -> None:
+        """Ends the stream. The views keep their state."""
+        self._opened_at = None
+        self._numbers.clear()
+        self._outbox.clear()
+        self._lists.clear()
+        for subscription in self._topics.values():
+            subscription.forget_stream()
+
+    @property
+    def has_requests(self) -> bool:
+        """Whether there is a request to send."""
+        return bool(self._outbox)
+
+    @property
+    def keys_passed(self) -> int:
+        """Grows while subscriptions of keys and sessions wait in a line that moves."""
+        return self._outbox.passed
+
+    def topic_of(self, number: int) -> Topic | None:
+        """Returns the topic with that number on the stream, or None."""
+        subscription = self._numbers.get(number)
+        return None if subscription is None else subscription.topic
+
+    def take(self) -> Subscribe | Unsubscribe | None:
+        """Returns the next request to send, or None."""
+        return self._outbox.take()
+
+    def snapshot(self, part: SnapshotPart) -> TopicSubscription | None:
+        """Takes a part of a snapshot. A live topic can get one too, because a server may prefer a snapshot to many deltas."""
+        subscription = self._numbers.get(part.subscription)
+        if subscription is None:
+            return None
+        self._outbox.answered(subscription)
+        if subscription.live_at is not None:
+            if self._is_unread(subscription):
+                self._release(subscription)
+                return None
+            self.changes += 1
+            subscription.reloads_at = self.clock()
+        if subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING):
+            if not self._change_token(subscription, is_outdated=True):
+                self._drop(subscription)
+            return None
+        subscription.live_at = subscription.resumes_to = None
+        if part.visible_set != subscription.visible_set:  # the rights of the token changed, perhaps in the middle of a snapshot
+            subscription.parts, subscription.visible_set = None, part.visible_set
+        if subscription.parts is None:
+            subscription.parts, subscription.parts_size = [], 0
+        entries = self._translated(part.entries)
+        size = sum(map(weight, entries))
+        subscription.parts += entries
+        subscription.parts_size += size
+        self._room.grew(subscription, size + name_bytes(subscription.topic))
+        return None if part.more or not subscription.number else self._load(subscription, part)
+
+    def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
+        view, index, example = subscription.view, last.index, self._numbers.get(last.like)
+        if (subscription.loaded or subscription.kept_at is not None) and view.history != self.history.name:
+            index = max(index, view.index)  # the server is past the view, and the topic was the same then: its index need not go back
+        if last.like and (example is None or (example.view.history, example.view.index, index) != (self.history.name, index, last.index)):
+            subscription.may_share = False  # the example was released meanwhile, or is ahead of this server
+            self._request(subscription, once=False)
+            return None
+        parts, size = subscription.parts or (), subscription.parts_size
+        subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
+        view.hides, subscription.loaded = last.hides, not last.once
+        if example is None:
+            view.load(self.history.name, index, parts, size)
+        else:
+            view.load_from(example.view)
+        if last.once:
+            self._kept.share(subscription)
+            return self._answered(subscription)
+        subscription.kept_at = None
+        self.changes += 1
+        return self._live(subscription)
+
+    def delta(self, delta: Delta) -> TopicSubscription | None:
+        receivers = [each for number in (delta.subscription, *delta.also) if (each := self._numbers.get(number)) is not None]
+        if not receivers:
+            return None
+        for each in receivers:
+            if each.parts is not None or (each.live_at is None and not each.offered):
+                raise Resync(f"a delta of {each.topic} came before its snapshot was whole")
+            each.view.hides = delta.hides
+        first, *others = receivers
+        view, size, entries = first.view, first.view.size, self._translated(delta.entries)
+        view.apply(
+            delta.index, entries, [each.view for each in others if (each.view.history, each.view.index) == (view.history, view.index)]
+        )
+        self.changes += 1
+        for each in others:
+            each.view.apply(delta.index, entries)  # does nothing if the view has got it with the first
+            if self._caught_up(each):
+                self.settled.append(each)
+        came_live = self._caught_up(first)
+        if unread := [each for each in receivers if self._is_unread(each)]:
+            self._room.changed_unread(unread, entries)
+        self._room.grew(first, view.size - size)
+        return came_live
+
+    def _translated(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
+        return entries if self.translate is None else tuple(map(self.translate, entries))
+
+    def resumed(self, resumed: Resumed) -> TopicSubscription | None:
+        subscription = self._numbers.get(resumed.subscription)
+        if subscription is None:
+            return None
+        if not subscription.offered or subscription.parts is not None:
+            raise Resync(f"{subscription.topic} was resumed where that was not asked")
+        self._outbox.answered(subscription)
+        if resumed.once:
+            return self._answered(subscription)
+        subscription.resumes_to = resumed.index
+        return self._caught_up(subscription)
+
+    def ended(self, ended: Ended) -> TopicSubscription | None:
+        """Removes a subscription that the server ended, and returns it. Returns None if it goes on with another token."""
+        subscription = self._numbers.get(ended.subscription)
+        if subscription is None:
+            return None
+        if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=str(ended.error) == UNKNOWN_TOKEN):
+            return None
+        if isinstance(ended.error, Busy):
+            self._room.note_refusal(subscription.topic, ended.error, self.clock())
+        self._outbox.answered(subscription)
+        self._lists.discard(subscription)
+        del self._numbers[subscription.number], self._topics[subscription.topic]
+        self.changes += 1
+        subscription.forget_stream()
+        subscription.drop()
+        return subscription
+
+    def sweep(self, now: float) -> None:
+        """Releases the topics that are idle."""
+        self._missing_subscribed = 0
+        self._room.sweep(now, self._idle_s)
+
+    def _add(self, topic: Topic, now: float) -> TopicSubscription:
+        """Returns the topic, which is added if it is not here."""
+        subscription = self._topics.get(topic)
+        if subscription is None:
+            self._room.make_place()
+            subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
+            subscription.version, subscription.refused = None, ()
+        return subscription
+
+    def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
+        """Requests a topic from the server, instead of an earlier request."""
+        self._unsubscribe(subscription)
+        subscription.is_question = once
+        self.changes += not once
+        if self._opened_at is not None:
+            self._outbox.add(subscription)
+
+    def _change_token(self, subscription: TopicSubscription, *, is_outdated: bool) -> bool:
+        """Requests a topic again with another token that sees the same, because the readers must not fail for the one that was lent to
+        them. Returns False if there is no other. ``is_outdated``: the token is gone or changed, which this process may not know yet. Any
+        other refusal is the same for all that see the same."""
+        if is_outdated:
+            subscription.refused += (subscription.token,)
+        if self.token_of(subscription.topic, subscription.refused) in ("", subscription.token):
+            return False
+        reloads_at = subscription.reloads_at if subscription.live_at is None else self.clock()
+        self._request(subscription, once=subscription.is_question)
+        subscription.reloads_at = reloads_at
+        return True
+
+    def _subscribe(self, subscription: TopicSubscription) -> Subscribe:
+        self._last_number += 1
+        subscription.number, subscription.subscribed_at = self._last_number, next(self._positions)
+        self._numbers[self._last_number] = subscription
+        view = subscription.view
+        has_state = subscription.loaded or subscription.kept_at is not None
+        subscription.offered = has_state and view.history == self.history.name and view.index > 0
+        index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
+        token = subscription.token = self.token_of(subscription.topic, subscription.refused)
+        once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
+        subscription.may_share = True
+        return Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share)
+
+    def _drop(self, subscription: TopicSubscription) -> None:
+        """Releases a topic whose token may no longer see what the topic stands for. Its readers have to find out what they may see."""
+        subscription.outdate()
+        self._release(subscription)
+        subscription.drop()
+        self.dropped.append(subscription)
+
+    def _caught_up(self, subscription: TopicSubscription) -> TopicSubscription | None:
+        """Makes a resumed topic live when its view has reached the index in ``Resumed``. The deltas may arrive before or after
+        ``Resumed``."""
+        if subscription.resumes_to is None or subscription.view.index < subscription.resumes_to:
+            return None
+        subscription.resumes_to = None
+        if not subscription.loaded:  # it has resumed from a kept view
+            subscription.loaded, subscription.kept_at = True, None
+            self.changes += 1
+        return self._live(subscription)
+
+    def _live(self, subscription: TopicSubscription) -> TopicSubscription:
+        subscription.live_at, subscription.is_question, subscription.refused = next(self._positions), False, ()
+        if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
+            subscription.reloads_at = None
+            subscription.view.announce()
+        self._lists.discard(subscription)
+        return subscription
+
+    def _answered(self, subscription: TopicSubscription) -> TopicSubscription:
+        """Ends a question, and keeps its view."""
+        if not subscription.is_question:
+            raise Resync(f"{subscription.topic} was answered once where that was not asked")
+        del self._numbers[subscription.number], self._topics[subscription.topic]
+        subscription.answered_at, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+        subscription.forget_stream()
+        self._kept.put(subscription)
+        return subscription
+
+    def _is_unread(self, subscription: TopicSubscription) -> bool:
+        """Whether nobody has used a topic lately, and nothing depends on it. With a server of version 0.2, the lists find all names."""
+        if subscription.pins or self.clock() - subscription.last_used < UNREAD_S:
+            return False
+        return self.takes_questions or subscription.topic.kind in KEYS_AND_SESSIONS
+
+    def _refuse(self, subscription: TopicSubscription, error: Busy) -> None:
+        self._room.note_refusal(subscription.topic, error, self.clock())
+        subscription.refusal = error
+        self._withdraw(subscription)
+        self.dropped.append(subscription)
+
+    def _withdraw(self, subscription: TopicSubscription) -> None:
+        """Releases a topic although it may be pinned. The entries stay, so that a reader that already has the view does not find it
+        empty."""
+        subscription.outdate()
+        self._release(subscription)
+        subscription.view.announce()
+
+    def _release(self, subscription: TopicSubscription) -> None:
+        del self._topics[subscription.topic]
+        self.changes += 1
+        self._unsubscribe(subscription)
+        if subscription.loaded:
+            subscription.loaded, subscription.kept_at, subscription.questions = False, subscription.last_used, 0
+        if subscription.kept_at is not None and subscription.topic.kind in NAMED:
+            self._kept.put(subscription)
+
+    def _unsubscribe(self, subscription: TopicSubscription) -> None:
+        self._outbox.withdraw(subscription)
+        self._lists.discard(subscription)
+        if subscription.number:
+            del self._numbers[subscription.number]
+        subscription.forget_stream()

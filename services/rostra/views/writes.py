@@ -1,0 +1,167 @@
+"""The pending writes of a hub, in order and in batches. After a broken stream they are sent again with the same request ID, and the catalog
+answers a repeated write with its first result (docs/architecture.md, "A write").
+
+Pure: the driver takes batches, passes in results, and watches the deadlines.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from typing import Final, Generic, TypeVar
+
+from msgspec import Struct
+
+from rostra.common.role_clients.messages import WriteResult
+from rostra.errors import Busy, NoLeader, NoServers, NotLeader, NotReady, RostraError, Timeout, Unavailable, UnknownOutcome
+from rostra.views.barriers import ANSWER_SLACK_S
+
+MAX_BATCH_COUNT: Final = 256
+MAX_BATCH_BYTES: Final = 1 << 19
+
+SLOW_S: Final = 0.1
+"""If a write has no result after this time, the hub checks whether the server is alive."""
+
+NOT_DONE: Final = (NotLeader, NoLeader, NoServers, NotReady)
+"""Errors that guarantee that the write was not proposed."""
+
+P = TypeVar("P")
+T = TypeVar("T")
+
+
+class WriteState(enum.Enum):
+    """The state of a write."""
+
+    QUEUED = "queued"
+    IN_FLIGHT = "in flight"
+    FORGOTTEN = "forgotten"
+
+
+class PendingWrite(Struct, Generic[P, T], eq=False):
+    """A write without a final result, for the caller with ``token`` at the address ``client``, whose request has ``trace``.
+    ``uncertain``: it was sent before, and its result is unknown. The last four fields describe the last attempt: the write's number on the
+    stream, when it was sent, how long the server may take, and when an answer is overdue."""
+
+    payload: P
+    size: int
+    ticket: T
+    deadline: float
+    token: str = ""
+    client: str = ""
+    trace: str = ""
+    state: WriteState = WriteState.QUEUED
+    uncertain: bool = False
+    sequence: int = 0
+    sent_at: float = 0.0
+    timeout_s: float = 0.0
+    answer_by: float = 0.0
+
+    def timeout_error(self) -> RostraError:
+        """Returns the error for a write whose time is up."""
+        if self.uncertain or self.state is WriteState.IN_FLIGHT:
+            return UnknownOutcome("the write was sent, but no result arrived in time; it may or may not have been applied")
+        return NoLeader()
+
+
+class Decided(Struct, Generic[T], frozen=True):
+    """The final result of a write. ``watch_told`` is that of ``WriteResult``."""
+
+    ticket: T
+    index: int
+    error: RostraError | None
+    watch_told: bool = False
+
+
+class Writes(Generic[P, T]):
+    """All pending writes, at most ``max_pending``."""
+
+    def __init__(self, max_pending: int) -> None:
+        self._max_pending = max_pending
+        self._queue: dict[PendingWrite[P, T], None] = {}  # a dict keeps the order and removes one write quickly
+        self._in_flight: dict[int, PendingWrite[P, T]] = {}
+        self._last_sequence = 0
+
+    def __len__(self) -> int:
+        return len(self._queue) + len(self._in_flight)
+
+    @property
+    def queued(self) -> bool:
+        """Whether there are writes to send."""
+        return bool(self._queue)
+
+    def add(
+        self, payload: P, size: int, ticket: T, deadline: float, token: str = "", client: str = "", trace: str = ""
+    ) -> PendingWrite[P, T]:
+        """Adds a write to the queue. Raises ``Busy`` if there are too many."""
+        if len(self) >= self._max_pending:
+            raise Busy(f"{self._max_pending} writes are under way")
+        write = PendingWrite(payload, size, ticket, deadline, token, client, trace)
+        self._queue[write] = None
+        return write
+
+    def take(self, now: float, patience_s: float) -> Sequence[PendingWrite[P, T]]:
+        """Returns the next batch, which is in flight from now on. ``patience_s`` is how long one server may take for a write."""
+        batch: list[PendingWrite[P, T]] = []
+        size = 0
+        for write in self._queue:
+            size += write.size
+            if batch and (len(batch) >= MAX_BATCH_COUNT or size > MAX_BATCH_BYTES):
+                break
+            batch.append(write)
+        for write in batch:
+            del self._queue[write]
+            self._last_sequence += 1
+            write.sequence, write.state = self._last_sequence, WriteState.IN_FLIGHT
+            write.sent_at, write.timeout_s = now, max(0.0, min(patience_s, write.deadline - now))
+            write.answer_by = now + write.timeout_s + ANSWER_SLACK_S
+            self._in_flight[write.sequence] = write
+        return batch
+
+    def result(self, result: WriteResult) -> Decided[T] | PendingWrite[P, T] | None:
+        """Takes a result from the server. Returns the final result, or the write if it has to be sent again, or None if its caller has
+        given up."""
+        write = self._in_flight.pop(result.sequence, None)
+        if write is None:
+            return None
+        error = result.error
+        not_done = isinstance(error, NOT_DONE) or (isinstance(error, Busy) and write.uncertain)
+        if not_done or isinstance(error, (Unavailable, Timeout)):
+            write.uncertain |= not not_done
+            self._queue_again([write])
+            return write
+        write.state = WriteState.FORGOTTEN
+        return Decided(write.ticket, result.index, error, result.watch_told)
+
+    def lost(self) -> None:
+        """Takes the loss of the stream. Writes in flight may have been applied; they are sent again before all others."""
+        writes = sorted(self._in_flight.values(), key=lambda write: write.sequence)
+        self._in_flight.clear()
+        for write in writes:
+            write.uncertain = True
+        self._queue_again(writes)
+
+    def is_slow(self, now: float) -> bool:
+        """Whether a write has waited for its result for longer than normal."""
+        return any(now - write.sent_at > SLOW_S for write in self._in_flight.values())
+
+    def overdue(self, now: float) -> bool:
+        """Whether the server has sent no result for a write in time, not even an error."""
+        return any(write.answer_by < now for write in self._in_flight.values())
+
+    def forget(self, write: PendingWrite[P, T]) -> None:
+        """Removes a write, because its caller has its result or has given up."""
+        self._queue.pop(write, None)
+        self._in_flight.pop(write.sequence, None)
+        write.state = WriteState.FORGOTTEN
+
+    def give_up(self) -> Sequence[PendingWrite[P, T]]:
+        """Removes all writes and returns them."""
+        writes = [*self._in_flight.values(), *self._queue]
+        self._in_flight.clear()
+        self._queue.clear()
+        return writes
+
+    def _queue_again(self, writes: Sequence[PendingWrite[P, T]]) -> None:
+        for write in writes:
+            write.state = WriteState.QUEUED
+        self._queue = {**dict.fromkeys(writes), **self._queue}

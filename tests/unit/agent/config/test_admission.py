@@ -1,0 +1,104 @@
+"""What ``-init``, ``-invite`` and ``auto_encrypt`` set, and what contradicts them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.agent.config.effective import as_text
+from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.admission.invitation import Invite
+
+Load = Callable[..., Any]
+INVITE = Invite(("10.0.0.1:8303",), b"f" * 32, "the secret", True, 1, "east", "example.")
+PAPERS = Papers(node="n", datacenter="east", domain="example.", is_server=True, is_first=True, fingerprint=b"f" * 32, token="own-secret")
+
+
+def admitted(data: Path, **changes: Any) -> str:
+    folder = AdmissionFolder(data)
+    folder.path.mkdir(exist_ok=True)
+    folder.write_papers(replace(PAPERS, **changes))
+    return f"-data-dir={data}"
+
+
+def test_an_invitation_comes_from_a_flag_a_file_or_a_variable(loaded: Load, tmp_path: Path) -> None:
+    (tmp_path / "file").write_text(f"{INVITE.text}\n")
+    for flags, env in (([f"-invite={INVITE.text}"], {}), ([f"-invite-file={tmp_path}/file"], {}), ([], {"ROSTRA_INVITE": INVITE.text})):
+        found = loaded(f"-data-dir={tmp_path}", *flags, env=env)
+        settings = found.settings
+        assert (settings.server.enabled, settings.identity.datacenter, settings.dns.domain) == (True, "east", "example.")
+        assert (settings.server.voters_expected, found.warnings) == (0, ())
+        assert INVITE.text not in as_text(found) + repr(settings)
+
+
+def test_the_data_folder_decides_without_flags(loaded: Load, tmp_path: Path) -> None:
+    found = loaded(admitted(tmp_path))
+    settings, agents = found.settings, found.settings.tls.internal_rpc
+    assert agents.verify_incoming
+    assert agents.verify_server_hostname
+    assert (settings.acl.enabled, settings.acl.default_policy, settings.acl.tokens.dns) == (True, "deny", PAPERS.token)
+    assert PAPERS.token not in as_text(found)
+
+
+def test_the_first_server_begins_no_log_once_it_knows_others(loaded: Load, tmp_path: Path) -> None:
+    assert loaded(admitted(tmp_path), "-server", "-init").settings.server.voters_expected == 1
+    settings = loaded(admitted(tmp_path, servers=("10.0.0.2:8301",)), "-server", "-init").settings
+    assert (settings.server.voters_expected, settings.join.retry_join) == (0, ("10.0.0.2:8301",))
+
+
+@pytest.mark.parametrize(
+    ("flags", "problem"),
+    [
+        (["-init"], "add -server"),
+        (["-init", "-dev"], "leave -dev out"),
+        (["-server", "-init-from=file"], "add -server -init"),
+        (["-server", "-init", f"-invite={INVITE.text}"], "contradicts init"),
+        (["-server", "-init", "-bootstrap-expect=3"], "leave bootstrap_expect out"),
+        (["-server", "-init", "-hcl=acl { enabled = false }"], "leave acl.enabled out"),
+        (["-server", "-init", "-hcl=tls { internal_rpc { verify_incoming = false } }"], "verify_incoming out"),
+        (["-invite=secret"], "this is no invitation"),
+        ([f"-invite={INVITE.text[:-1]}"], "damaged or incomplete"),
+        ([f"-invite={INVITE.text[:40]}A{INVITE.text[41:]}"], "damaged or incomplete"),
+        (["-invite-file=/nowhere"], "/nowhere: No such file"),
+        ([f"-invite={INVITE.text}", "-datacenter=west"], 'it is "east"'),
+        (["-server", f"-invite={replace(INVITE, for_servers=False).text}"], "invited as a client"),
+        (["-hcl=auto_encrypt { tls = true }"], "add ca_file"),
+        (["-server", "-hcl=auto_encrypt { tls = true }"], "is for clients"),
+        (['-hcl=ca_file = "a" auto_encrypt { tls = true ip_san = ["web"] }'], "not an IP address"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_contradiction_is_refused(problems: Load, tmp_path: Path, flags: list[str], problem: str) -> None:
+    found = problems(f"-data-dir={tmp_path}", *flags)
+    assert problem in found[0]
+    assert INVITE.text[10:30] not in str(found)
+
+
+def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_path: Path) -> None:
+    assert "node_name" in problems(admitted(tmp_path), "-node=other")[0]
+    assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other"), f"-invite={INVITE.text}")[0]
+    AdmissionFolder(tmp_path).papers.write_text("{")
+    assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
+
+
+def test_auto_encrypt_gives_its_certificate_to_the_doors_that_ask(loaded: Load, tmp_path: Path) -> None:
+    client = (f"-data-dir={tmp_path}", '-hcl=ca_file = "a" auto_encrypt { tls = true }')
+    tls = loaded(*client).settings.tls
+    assert (tls.internal_rpc.renews_itself, tls.https.is_on, tls.grpc.is_on) == (True, False, False)
+    tls = loaded(*client, "-https-port=8501", "-hcl=tls { grpc { use_auto_cert = true } }").settings.tls
+    assert tls.https.cert_file == tls.grpc.cert_file == tls.internal_rpc.cert_file
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
+def test_an_invitation_may_be_saved_on_any_system(loaded: Load, tmp_path: Path, encoding: str) -> None:
+    (tmp_path / "file").write_bytes(f"{INVITE.text}\r\n".encode(encoding))
+    assert loaded(f"-data-dir={tmp_path}", f"-invite-file={tmp_path}/file").settings.identity.datacenter == "east"
+
+
+def test_an_invitation_file_that_is_no_text_is_named(problems: Load, tmp_path: Path) -> None:
+    (tmp_path / "file").write_bytes(b"ro\xff")
+    assert f"{tmp_path}/file is not UTF-8 at byte 2" in problems(f"-data-dir={tmp_path}", f"-invite-file={tmp_path}/file")[0]

@@ -1,0 +1,87 @@
+"""A hub against fake catalogs, over a socket and within the process."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import AsyncIterator
+
+import pytest
+
+from rostra.common.model.topics import NODES, SERVICES, Topic
+from rostra.errors import RostraError
+from rostra.views.attention import IS_BACKGROUND
+from rostra.views.hub import Hub
+from rostra.views.limits import HubLimits
+from rostra.views.reader import CatalogWriter
+from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.waiting import until
+
+from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster
+
+
+class World:
+    """A cluster, its catalogs, and hubs that live on them."""
+
+    def __init__(self, transport: str) -> None:
+        self.transport = transport
+        self.cluster = FakeCluster()
+        self.catalogs: list[FakeCatalog] = []
+        self.upstreams: list[Upstream] = []
+        self._hubs: list[asyncio.Task[None]] = []
+
+    async def add_catalog(self) -> FakeCatalog:
+        catalog = FakeCatalog(self.cluster, f"catalog {len(self.catalogs) + 1}")
+        self.catalogs.append(catalog)
+        self.upstreams.append(await catalog.start(self.transport))
+        return catalog
+
+    async def add_hub(self, *, hold_s: float = 60.0, limits: HubLimits | None = None, near: CatalogWriter | None = None) -> Hub:
+        """A hub that is ready and has both lists, where there is a catalog to make it so. Fake catalogs answer no questions, as those of
+        version 0.2; ``tests/unit/catalog/streams/test_questions.py`` has a real one."""
+        hub = Hub(FixedUpstreams(self.upstreams), IDENTITY, hold_s=hold_s, limits=limits or HubLimits(), near=near, rng=random.Random(1))
+        self._hubs.append(asyncio.create_task(hub.run()))
+        if self.upstreams:
+            for names in (NODES, SERVICES):
+                self.hold(hub, names)
+            await until(lambda: hub.ready and hub.contact.known_leader and hub.peek((NODES, SERVICES)) is not None)
+        return hub
+
+    def hold(self, hub: Hub, topic: Topic) -> None:
+        """Keeps a topic subscribed as a role does: by a wait in the background."""
+
+        async def wait() -> None:
+            IS_BACKGROUND.set(True)
+            with contextlib.suppress(RostraError):
+                await hub.wait([topic], lambda _: False, timeout_s=1e6)
+
+        self._hubs.append(asyncio.create_task(wait()))
+
+    async def close_hubs(self) -> None:
+        for hub in self._hubs:
+            hub.cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await hub
+        self._hubs.clear()
+
+    async def close(self) -> None:
+        await self.close_hubs()
+        for upstream in self.upstreams:
+            await upstream.channel.close()
+        for catalog in self.catalogs:
+            await catalog.stop()
+
+    def serving(self) -> FakeCatalog:
+        """The catalog that the hub lives on."""
+        return next(catalog for catalog in self.catalogs if catalog.watched)
+
+    def other(self) -> FakeCatalog:
+        return next(catalog for catalog in self.catalogs if catalog is not self.serving())
+
+
+@pytest.fixture(params=["socket", "in-process"])
+async def world(request: pytest.FixtureRequest) -> AsyncIterator[World]:
+    world = World(request.param)
+    yield world
+    await world.close()

@@ -1,0 +1,183 @@
+"""Requests to the servers: which one is asked, how long a request is held, and what is repeated."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import Any
+
+import pytest
+
+from rostra.common.model.access import AccessKind, Policy
+from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
+from rostra.common.model.consensus import RaftMember
+from rostra.common.model.events import Event
+from rostra.common.model.keys import Transaction
+from rostra.common.model.queries import PreparedQuery
+from rostra.common.model.sessions import Session
+from rostra.common.role_clients.access import AccessClient
+from rostra.common.role_clients.calls import Repeat
+from rostra.common.role_clients.catalog import CatalogClient
+from rostra.common.role_clients.keys import KeyValueClient
+from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.snapshot import SnapshotClient
+from rostra.errors import NoLeader, NoPath, NoServers, NotConnected, NotServed, RostraError, Unavailable, UnknownOutcome
+from rostra.views.servers import Servers
+from rostra.views.upstreams import FixedUpstreams, Upstream
+
+from .moving_views import Views
+
+LOST = Unavailable("connection reset")
+
+
+class Reached(Exception):
+    """A call came through."""
+
+
+class Channel:
+    """Each call fails with the next error, and then with ``Reached``. ``calls`` has the header and the time limit of each."""
+
+    def __init__(self, *errors: RostraError) -> None:
+        self.errors = list(errors)
+        self.calls: list[tuple[Any, float | None]] = []
+
+    def unary_unary(self, *_: object, **__: object) -> Any:
+        return self._call
+
+    unary_stream = stream_stream = unary_unary
+
+    def _call(self, request: Any = None, timeout: float | None = None) -> None:
+        self.calls.append((request and type(request).FromString(request.SerializeToString()).header, timeout))
+        raise self.errors.pop(0) if self.errors else Reached
+
+
+def servers_of(first: Any, second: Any = None, *, views: Any = None, hold_s: float = 60.0) -> Servers:
+    catalogs = FixedUpstreams([Upstream("second", second or Channel()), Upstream("first", first)])
+    return Servers(catalogs, views or Views(), hold_s, random.Random(1))
+
+
+async def no_chunks() -> AsyncIterator[bytes]:
+    raise AssertionError("the file is read before a server is ready for it")
+    yield b""
+
+
+Call = Callable[[Servers], Awaitable[Any]]
+APPLIED_ONCE: list[Call] = [
+    lambda servers: SessionClient(servers).create(Session("", "n1")),
+    lambda servers: KeyValueClient(servers).transact(Transaction(())),
+    lambda servers: QueryClient(servers).create(PreparedQuery()),
+    lambda servers: CatalogClient(servers).set_autopilot(AutopilotChange(AutopilotConfiguration())),
+    lambda servers: AccessClient(servers).delete(AccessKind.POLICY, "id"),
+]
+NOT_REPEATED: list[Call] = [
+    lambda servers: CatalogClient(servers).remove_server(RaftMember("id", "store", "n1", "", True)),
+    lambda servers: CatalogClient(servers).hand_over_leadership(),
+    lambda servers: AccessClient(servers).bootstrap(),
+    lambda servers: AccessClient(servers).set(Policy("", "new"), create=True),
+    lambda servers: AccessClient(servers).clone("id"),
+    lambda servers: AccessClient(servers).login("method", "bearer"),
+    lambda servers: AccessClient(servers).logout(),
+    lambda servers: anext(SnapshotClient(servers).restore(no_chunks())),
+]
+READS: list[Call] = [
+    lambda servers: KeyValueClient(servers).get([b"a"]),
+    lambda servers: KeyValueClient(servers).list(b"a"),
+    lambda servers: CatalogClient(servers).get_autopilot(),
+    lambda servers: CatalogClient(servers).get_servers(),
+    lambda servers: SnapshotClient(servers).save(),
+]
+WITHOUT_LEADER: list[Call] = [
+    lambda servers: CatalogClient(servers).fire_event(Event("id", "name")),
+    lambda servers: CatalogClient(servers).get_servers(from_leader=False),
+    lambda servers: CatalogClient(servers).list_node_coordinates(),
+]
+
+
+async def test_a_call_to_a_paused_server_is_repeated_where_the_views_have_moved() -> None:
+    views = Views()
+
+    async def attempt(channel: Any, hold_s: float) -> Any:
+        if channel == "to the first":
+            views.upstream, views.silent = "second", "first"
+            await asyncio.Event().wait()
+        return channel
+
+    assert await servers_of("to the first", "to the second", views=views).ask(attempt, Repeat.FREELY) == "to the second"
+
+
+@pytest.mark.parametrize("call", [*APPLIED_ONCE, *NOT_REPEATED, *READS])
+async def test_a_request_waits_until_the_views_have_found_a_leader(call: Call) -> None:
+    views, first = Views(), Channel(NoLeader())
+    views.has_leader.clear()
+    asked = asyncio.ensure_future(call(servers_of(first, views=views)))
+    await views.asked.wait()
+    views.upstream = "second"
+    views.has_leader.set()
+    with pytest.raises(Reached):
+        await asked
+    assert len(first.calls) == 1
+
+
+async def test_a_request_waits_until_the_views_have_a_catalog() -> None:
+    views = Views()
+    views.upstream = ""
+    asked = asyncio.ensure_future(SnapshotClient(servers_of(Channel(), views=views)).save())
+    await asyncio.sleep(0)
+    assert not asked.done()
+    views.upstream = "first"
+    with pytest.raises(Reached):
+        await asked
+
+
+async def test_without_one_it_is_refused_in_the_end_with_the_cause_that_the_views_know() -> None:
+    views = Views()
+    views.upstream = ""
+    with pytest.raises(NoServers):
+        await SnapshotClient(servers_of(Channel(), views=views, hold_s=0.0)).save()
+
+
+async def test_a_server_that_cannot_be_reached_gets_the_text_after_which_clients_try_again() -> None:
+    with pytest.raises(NotServed, match=r"^rpc error getting client: no catalog answers this agent: refused$"):
+        await KeyValueClient(servers_of(Channel(NotConnected("a", "refused")), hold_s=0.0)).get([b"a"])
+
+
+@pytest.mark.parametrize("call", APPLIED_ONCE)
+async def test_a_repeated_write_has_the_same_request_id(call: Call) -> None:
+    channel = Channel(LOST)
+    with pytest.raises(Reached):
+        await call(servers_of(channel))
+    first, second = (header.request_id for header, _ in channel.calls)
+    assert first == second != b""
+
+
+@pytest.mark.parametrize("call", NOT_REPEATED)
+async def test_what_is_not_safe_to_repeat_is_sent_once(call: Call) -> None:
+    with pytest.raises(Unavailable, match="connection reset"):
+        await call(servers_of(Channel(LOST)))
+
+
+@pytest.mark.parametrize(
+    ("first", "call", "expected"),
+    [(LOST, APPLIED_ONCE[0], UnknownOutcome), (LOST, READS[0], NoPath), (NotConnected("a", "refused"), APPLIED_ONCE[0], NoPath)],
+)
+async def test_a_client_is_not_told_to_repeat_what_may_have_been_done(first: RostraError, call: Call, expected: type) -> None:
+    with pytest.raises(expected):
+        await call(servers_of(Channel(first, NoPath())))
+
+
+@pytest.mark.parametrize("call", WITHOUT_LEADER)
+async def test_what_needs_no_leader_asks_each_server_once_and_is_not_held(call: Call) -> None:
+    first, second = Channel(Unavailable("starting")), Channel(NotConnected("b", "refused"))
+    with pytest.raises(Unavailable, match="starting"):
+        await call(servers_of(first, second))
+    assert (len(first.calls), len(second.calls)) == (1, 1)
+
+
+@pytest.mark.parametrize(("hold_s", "limit_s"), [(1000.0, 1003.0), (0.5, 10.0)])
+async def test_the_server_is_told_the_hold_time_and_the_call_may_take_longer(hold_s: float, limit_s: float) -> None:
+    channel = Channel()
+    with pytest.raises(Reached):
+        await CatalogClient(servers_of(channel, hold_s=hold_s)).get_servers(from_leader=False)
+    assert [(header.timeout_ms, timeout) for header, timeout in channel.calls] == [(hold_s * 1000, limit_s)]
