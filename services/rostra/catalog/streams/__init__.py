@@ -1,6 +1,7 @@
 """The long-lived streams of the agents.
 
 ``servicer``        CatalogStreamService: writes, watches and barriers
+``newcomers``       the line in which new Watch streams wait for their Hello
 ``watch_stream``    what one Watch stream sends, and in which order
 ``results``         the results of the writes on one stream
 ``backlog``         stops reading a stream whose answers or requests wait

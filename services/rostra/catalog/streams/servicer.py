@@ -24,6 +24,7 @@ from rostra.catalog.serving.token_watches import SendTokens, StreamTokens, Token
 from rostra.catalog.serving.write_service import ClientWrites
 from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.key_line import KeyLine
+from rostra.catalog.streams.newcomers import Newcomers
 from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Listener, Reports
@@ -98,6 +99,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._wakes = Wakes()
         self._key_turn = asyncio.Lock()
         self.reports = Reports()
+        self.newcomers = Newcomers()
 
     @property
     def watch_count(self) -> int:
@@ -151,6 +153,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 async for answer in answers:
                     yield answer
             return
+        if opening.may_wait:
+            await self.newcomers.enter(is_idle=opening.idle)
         if refusal := self._access.refusal:
             if opening.hello.access:  # an older watcher would take the Hello for a welcome
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())
