@@ -42,7 +42,7 @@ from tests.support.consul import Agent
 CHANGES_A_SECOND: Final = 50
 PROCESSES: Final = 4
 """Of the agents."""
-SETTLE_S: Final = DEFAULT_LIMITS.rest_after_s + 3.0
+SETTLE_S: Final = DEFAULT_LIMITS.idle_after_s + 3.0
 """After this time new agents rest."""
 FAILED_AFTER_S: Final = 10.0
 """When gossip would report the killed server."""
@@ -185,7 +185,7 @@ def measure(simulation: Simulation, options: argparse.Namespace) -> None:
     term = simulation.term()
     simulation.ask("keep_changing", PROCESSES / CHANGES_A_SECOND)
     many += f", {CHANGES_A_SECOND} changes a second"
-    time.sleep(DEFAULT_LIMITS.rest_after_s)  # as many agents begin to rest as are woken
+    time.sleep(DEFAULT_LIMITS.idle_after_s)  # as many agents begin to rest as are woken
     simulation.note(f"{many}, the busiest server", "% of a core", simulation.busiest(options.seconds), limit=50)
     simulation.note(f"{many}, the largest server", "MB", simulation.most_mb(), limit=500)
     simulation.note(f"{options.agents:,} agents, a follower is killed: until its last agent has moved", "s", [simulation.kill_follower()])

@@ -118,7 +118,7 @@ class Watchers:
         client, indexes = CatalogStreamClient(channel, Identity(name="watcher", datacenter="dc1", id=""), "program"), dict[int, int]()
         while True:
             try:
-                async with client.watch().patient(30) as stream:
+                async with client.watch() as stream:
                     topics = ((each, key_topic(data.key(each).encode())) for each in numbers)
                     await stream.send(*(Subscribe(each + 1, topic, indexes.get(each, 0), stream.cluster_id) for each, topic in topics))
                     while True:

@@ -2,8 +2,10 @@
 
 In the order of the data, from the catalog to a reader, and back for writes:
 
-``watch_driver``      the asyncio shell of the Watch stream; with ``upstreams`` (which catalog), ``near_leader`` and ``rebalance`` (when to
-                      move to another one), ``silence`` (when a server counts as dead) and ``attention`` (whether any request cares)
+``failover``          which server of ``upstreams`` is used, and when it is left; ``near_leader`` and ``rebalance`` are its moves by choice
+``failover_driver``   opens and closes the streams that it wants; all other calls follow its ``connection``
+``activity``          whether requests use the hub, or it is idle
+``watch_driver``      the asyncio shell of the Watch stream
 ``subscriptions``     the topics and questions on the stream, and kept answers; each fills a ``view``, this process's copy of a topic
 ``causes``            why no catalog serves this process, for the errors of requests
 ``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
@@ -16,6 +18,6 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
 ``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
 
-All modules are pure except ``hub``, ``servers``, the two drivers, ``attention``, ``token_watch``, ``callers``, ``waiting_readers`` and
+All modules are pure except ``hub``, ``servers``, the three drivers, ``connection``, ``token_watch``, ``callers``, ``waiting_readers`` and
 ``applied_index``.
 """

@@ -46,12 +46,15 @@ class Agreement:
         if refusal := self._refusal(greeting):
             raise NotServed(refusal)
 
-    def follow(self, address: str, greeting: Greeting) -> None:
-        """``check`` for the catalog of the views, whose mode then applies in this process."""
+    def accept(self, address: str, greeting: Greeting) -> None:
+        """``check`` for a catalog that may provide the views."""
         if refusal := self._refusal(greeting):
             self._refuse(address, refusal)
             raise NotServed(refusal)
         self._refusals.pop(address, None)
+
+    def follow(self, greeting: Greeting) -> None:
+        """Takes the catalog of the views, whose mode then applies in this process."""
         if greeting.access is not AccessMode.UNKNOWN:
             self._is_on = greeting.access.has_tokens
         if greeting.access.has_tokens and self._own is AccessMode.OFF and not self._has_warned:

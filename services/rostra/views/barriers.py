@@ -6,15 +6,15 @@ previous batch is in flight. For each consistency, there is one batch in flight 
 If a barrier fails, or its stream breaks, it is sent again, and also serves the requests that arrived meanwhile. When the oldest request has
 waited for the hold time, all requests fail. New ones then fail at once, until a leader is seen.
 
-Pure, without clock or stream: the caller passes ``now``, sends the requests that it gets, and resolves the tickets. A ticket is the object
-that the requests of a batch share, such as a future.
+Pure, without clock or stream: the caller passes ``now``, sends the requests that it gets, and resolves the futures. The requests of a batch
+share one.
 """
 
 from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Generic, TypeVar
 
 import msgspec
 
@@ -22,9 +22,6 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.messages import BarrierRequest
 from rostra.common.rpc.back_off import BackOff
 from rostra.errors import NoLeader
-
-ANSWER_SLACK_S: Final = 0.5
-"""How long after its timeout a server may still answer a barrier before the stream is closed."""
 
 T = TypeVar("T")
 
@@ -43,7 +40,7 @@ class Barrier(msgspec.Struct, frozen=True):
 class Batch(msgspec.Struct, Generic[T]):
     """Requests that share a barrier and its result."""
 
-    ticket: T
+    future: T
     deadline: float
     requests: int = 0
 
@@ -60,7 +57,6 @@ class _Lane(msgspec.Struct, Generic[T]):
     number: int = 0
     sent_at: int = 0
     asked_at: float = 0.0
-    answer_by: float = 0.0
     retry_at: float = 0.0
 
     def close_batch(self) -> None:
@@ -73,39 +69,37 @@ class _Lane(msgspec.Struct, Generic[T]):
 class Barriers(Generic[T]):
     """The barriers of a hub. ``positions`` is shared with the hub's subscriptions."""
 
-    def __init__(self, positions: Iterator[int], rng: random.Random, hold_s: float, new_ticket: Callable[[], T]) -> None:
+    def __init__(self, positions: Iterator[int], rng: random.Random, hold_s: float, new_future: Callable[[], T]) -> None:
         self._positions = positions
         self._hold_s = hold_s
-        self._new_ticket = new_ticket
+        self._new_future = new_future
         self._last_number = 0
         self._lanes = {mode: _Lane[T](mode, BackOff(rng)) for mode in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         self.leaderless = False
 
     def join(self, consistency: Consistency, now: float) -> T:
-        """Adds a request to the batch that fills, and returns its ticket. Raises ``NoLeader`` while it is known that there is no leader."""
+        """Adds a request to the batch that fills, and returns its future. Raises ``NoLeader`` while it is known that there is no leader."""
         if self.leaderless:
             raise NoLeader
         lane = self._lanes[consistency]
         if lane.filling is None:
-            lane.filling = Batch(self._new_ticket(), now + self._hold_s)
+            lane.filling = Batch(self._new_future(), now + self._hold_s)
             lane.waiting.append(lane.filling)
         lane.filling.requests += 1
-        return lane.filling.ticket
+        return lane.filling.future
 
     def in_flight(self, consistency: Consistency) -> bool:
         """Whether a barrier of this consistency is in flight, so that the next one has to wait."""
         return self._lanes[consistency].number != 0
 
-    def take(self, now: float, patience_s: float) -> tuple[BarrierRequest, int] | None:
-        """Closes a batch, if one is due. Returns the barrier, which the caller sends at once, and the number of requests that it serves.
-        ``patience_s`` is how long this server may look for a leader."""
+    def take(self, now: float) -> tuple[BarrierRequest, int] | None:
+        """Closes a batch, if one is due. Returns the barrier, which the caller sends at once, and the number of requests that it serves."""
         for lane in self._lanes.values():
             if lane.waiting and not lane.number and lane.retry_at <= now:
                 lane.close_batch()
                 self._last_number += 1
                 lane.number, lane.sent_at = self._last_number, next(self._positions)
-                timeout_s = max(0.0, min(patience_s, lane.in_flight[-1].deadline - now))
-                lane.asked_at, lane.answer_by = now, now + timeout_s + ANSWER_SLACK_S
+                lane.asked_at, timeout_s = now, max(0.0, lane.in_flight[-1].deadline - now)
                 served = sum(batch.requests for batch in lane.in_flight)
                 return BarrierRequest(lane.number, lane.consistency, timeout_s), served
         return None
@@ -121,16 +115,16 @@ class Barriers(Generic[T]):
         return Barrier(consistency, index, sent_at, next(self._positions))
 
     def reached(self, number: int, index: int) -> tuple[Barrier, list[T]] | None:
-        """Takes the answer to a barrier. Returns the proof and the tickets that it resolves; None if the barrier was given up before."""
+        """Takes the answer to a barrier. Returns the proof and the futures that it resolves; None if the barrier was given up before."""
         self.leaderless = False
         lane = self._find(number)
         if lane is None:
             return None
         barrier = Barrier(lane.consistency, index, lane.sent_at, next(self._positions))
-        tickets = [batch.ticket for batch in lane.in_flight]
+        futures = [batch.future for batch in lane.in_flight]
         lane.in_flight, lane.number = [], 0
         lane.back_off.reset()
-        return barrier, tickets
+        return barrier, futures
 
     def failed(self, number: int, now: float) -> float:
         """Takes the failure of a barrier, which will be sent again. Returns the delay in seconds."""
@@ -153,7 +147,7 @@ class Barriers(Generic[T]):
         self.leaderless = False
 
     def expire(self, now: float) -> Sequence[T]:
-        """Returns all tickets if one of them has waited for the hold time. The caller fails them with ``NoLeader``."""
+        """Returns all futures if one of them has waited for the hold time. The caller fails them with ``NoLeader``."""
         deadline = self.deadline
         if deadline is None or deadline > now:
             return ()
@@ -161,22 +155,18 @@ class Barriers(Generic[T]):
         return self.give_up()
 
     def give_up(self) -> Sequence[T]:
-        """Removes all batches and returns their tickets."""
-        tickets: list[T] = []
+        """Removes all batches and returns their futures."""
+        futures: list[T] = []
         for lane in self._lanes.values():
-            tickets += [batch.ticket for batch in (*lane.in_flight, *lane.waiting)]
+            futures += [batch.future for batch in (*lane.in_flight, *lane.waiting)]
             lane.in_flight, lane.waiting, lane.filling = [], [], None
-        return tickets
+        return futures
 
     @property
     def deadline(self) -> float | None:
         """Time at which ``expire`` is due."""
         batches = (batch for lane in self._lanes.values() for batch in (*lane.in_flight, *lane.waiting))
         return min((batch.deadline for batch in batches), default=None)
-
-    def overdue(self, now: float) -> bool:
-        """Whether the server has sent no answer to a barrier in time, not even an error."""
-        return any(lane.number and lane.answer_by < now for lane in self._lanes.values())
 
     @property
     def asked_at(self) -> float | None:

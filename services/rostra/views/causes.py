@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from rostra.errors import NoLeader, NotConnected, NotServed, RostraError
+from rostra.errors import NoLeader, NotConnected, NotServed, RostraError, Unavailable
 
 
 class Causes:
@@ -17,6 +17,10 @@ class Causes:
         """Takes the latest failure of a catalog."""
         self._errors.pop(address, None)
         self._errors[address] = error
+
+    def begin(self, address: str) -> None:
+        """Takes note of an attempt, which may never end."""
+        self._errors.setdefault(address, Unavailable("no answer yet"))
 
     def clear(self) -> None:
         """Forgets all failures, because a request was served."""

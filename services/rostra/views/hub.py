@@ -50,6 +50,7 @@ from rostra.errors import NoLeader, NotReady, NotServed, RostraError
 from rostra.views.agreement import Agreement
 from rostra.views.barriers import Barrier
 from rostra.views.callers import Callers, DownPolicy
+from rostra.views.connection import Connection
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
 from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading
@@ -63,10 +64,10 @@ from rostra.views.write_driver import AppliedWrite, WriteDriver
 
 FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""
-ASK_S: Final = (2.5, 1.5)
-"""How long it waits for a service or node, without and with a kept answer, while the hub has a server, which may be busy."""
-ASK_ALONE_S: Final = (FIRST_SNAPSHOT_S, 0.5)
-"""The same with a server that lags behind the hub, or since the loss of the server."""
+ASK_S: Final = 2.5
+"""How long it waits for a service or node. That is time enough to try two other servers."""
+RECALL_S: Final = (1.5, 0.5)
+"""After this time it takes a kept answer, if the other servers were tried: with a server, which may be busy, and since its loss."""
 MAX_IN_LINE_S: Final = 60.0
 """How much longer than the hold time a read of keys or sessions may wait behind the subscriptions of others."""
 STILL_RECEIVING: Final = "this agent is still receiving the answer from its server: it is large, or changes too fast"
@@ -115,15 +116,18 @@ class Hub:
 
         self._hold_s = hold_s
         if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
-            limits = replace(limits, rest_after_s=math.inf, is_lenient=False)
+            limits = replace(limits, idle_after_s=math.inf)
+        limits = replace(limits, gives_up=True) if datacenter else limits
         self._limits = limits
         self._near = near
         self._near_topics = near_topics
         self.population = upstreams.population
         rng = rng or random.Random()
         self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng)
-        self._write_driver = WriteDriver(upstreams, connect, self._watch_driver, limits=limits, rng=rng)
+        self._write_driver = WriteDriver(connect, self._watch_driver, limits=limits, rng=rng)
         self._subscriptions = self._watch_driver.subscriptions
+        self._failover_driver = self._watch_driver.driver
+        self._activity = self._watch_driver.activity
         self._subscriptions.translate = translate
         self._resolver = TopicResolver(self._subscriptions)
         self.callers = Callers(self._watch_driver.tokens, datacenter or identity.datacenter, down_policy, Refusals())
@@ -132,7 +136,8 @@ class Hub:
         self._watch_driver.on_other_log = self.callers.forget_all
         self.callers.switch(is_on=access.has_tokens or expects_tokens)
         agreement = Agreement(access, f"{role} of node {identity.name}", upstreams, self.callers, self._drop_views)
-        self._watch_driver.on_hello, self._write_driver.on_hello = agreement.follow, agreement.check
+        self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.follow
+        self._write_driver.on_hello = agreement.check
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
         self._written = 0
         """The highest index of a write of this process."""
@@ -175,14 +180,19 @@ class Hub:
     @property
     def upstream(self) -> str:
         """Address of the catalog that updates the views now; empty if there is none."""
-        self._watch_driver.attention.use()
         return self._watch_driver.upstream
 
     @property
-    def silent(self) -> str:
-        """Address of the last catalog that was given up because it fell silent, and has not answered since; else empty."""
-        self._watch_driver.attention.use()
-        return self._watch_driver.silent
+    def connection(self) -> Connection | None:
+        """The server that other calls should ask; None if there is none."""
+        return self._failover_driver.connection
+
+    async def connected(self) -> Connection:
+        """Waits for ``connection``."""
+        return await self._failover_driver.connected()
+
+    def use(self) -> None:
+        self._activity.use()
 
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served. It names the cause."""
@@ -196,7 +206,7 @@ class Hub:
             "topics": str(len(self._subscriptions)),
             "live_topics": str(self._subscriptions.live_count),
             "tokens": str(len(self._watch_driver.tokens)),
-            "reconnects": str(self._watch_driver.reconnects),
+            "reconnects": str(self._failover_driver.reconnects),
         }
         return {"views": numbers}
 
@@ -207,6 +217,7 @@ class Hub:
         return self._watch_driver.barrier_at_once(consistency, requests)
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
+        self._activity.use()
         now = asyncio.get_running_loop().time()
         views: list[View] = []
         for topic in topics:
@@ -255,7 +266,7 @@ class Hub:
         return await self._fresh(topics, consistency, asyncio.timeout_at(deadline), None)
 
     async def wait(self, topics: Sequence[Topic], changed: Callable[[Reading], bool], *, timeout_s: float) -> Reading:
-        with self._watch_driver.attention.kept():
+        with self._activity.kept():
             return await self._waiting_readers.wait(tuple(topics), changed, timeout_s)
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
@@ -341,7 +352,6 @@ class Hub:
         return True
 
     def _find_views(self, topics: Sequence[Topic]) -> tuple[Reading | None, Sequence[TopicSubscription]]:
-        """Does not end a rest: a wait that is not in the background keeps the hub awake anyway."""
         now = asyncio.get_running_loop().time()
         found = [self._resolver.find(topic, now) for topic in topics]
         sources = [source for _, source in found]
@@ -349,7 +359,7 @@ class Hub:
             self._watch_driver.wake()
         if not all(source.loaded and not self._lacks_write(source, now) for source in sources):
             return None, sources
-        return Reading(tuple(view for view, _ in found), self._watch_driver.quiet_contact(), Consistency.STALE), sources
+        return Reading(tuple(view for view, _ in found), self._watch_driver.contact, Consistency.STALE), sources
 
     def _source(self, topic: Topic) -> TopicSubscription:
         return self._resolver.find(topic, asyncio.get_running_loop().time())[1]
@@ -450,16 +460,36 @@ class Hub:
 
     async def _ask_or_recall(self, name: Topic, timeout_s: float | None) -> Reading | None:
         """``_ask`` for a stale read. If no server answers, returns the kept view, or raises ``NotReady``."""
-        now, lost_at = asyncio.get_running_loop().time(), self._watch_driver.lost_at
-        is_served = self._watch_driver.upstream and not self._subscriptions.history.awaited
-        patience_s = (ASK_S if is_served else ASK_ALONE_S)[self._recall(name) is not None]
-        deadline = min(math.inf if timeout_s is None else now + timeout_s, (now if lost_at is None else lost_at) + patience_s)
-        if deadline > now:
-            with Pins() as pins, contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(deadline):
-                    return await self._ask(name, None, pins) or self.peek((name,))
-            self._watch_driver.probe()
-        reading = self._recall(name)
+        loop, driver = asyncio.get_running_loop(), self._failover_driver
+        began = loop.time()
+        end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
+
+        def patience_s() -> float:
+            """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
+            is_served, is_kept = self.upstream and not self._subscriptions.history.awaited, self._recall(name) is not None
+            if not driver.failover.is_exhausted or (is_served and not is_kept):
+                return end - loop.time()
+            longest_s = RECALL_S[not is_served] if is_kept else FIRST_SNAPSHOT_S
+            return min(end, min(began, driver.lost_at or began) + longest_s) - loop.time()
+
+        timer: asyncio.TimerHandle
+
+        def look() -> None:
+            nonlocal timer
+            if (left_s := patience_s()) > 0:
+                timer = loop.call_later(min(left_s, self._limits.timeout_s / 2), look)
+            else:
+                limit.reschedule(loop.time())
+
+        if patience_s() > 0:
+            timer = loop.call_later(min(end - began, self._limits.timeout_s), look)
+            try:
+                with Pins() as pins, contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(None) as limit:
+                        return await self._ask(name, None, pins) or self.peek((name,))
+            finally:
+                timer.cancel()
+        reading = self._recall(name) if driver.failover.is_exhausted else None
         if reading is None:
             raise NotReady("no catalog has answered yet")
         return reading

@@ -29,6 +29,9 @@ class LimitedReader:
     def changes(self) -> int:
         return self._reader.changes
 
+    def use(self) -> None:
+        self._reader.use()
+
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         rights = self._callers.rights_now(self._secret())
         return None if rights is None else self._reader.peek(rights.see(topics))

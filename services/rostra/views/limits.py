@@ -10,23 +10,20 @@ from msgspec import Struct
 class HubLimits(Struct, frozen=True):
     """Durations in seconds."""
 
-    patience_s: float = 2.0
-    """How long one of several servers may look for a leader before the hub tries the next."""
+    timeout_s: float = 0.5
+    """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
-    silence_s: float = 3.0
-    """Servers report their freshness every second. A server that is silent for this time counts as dead."""
+    max_lag_s: float = 2.0
+    """How long a server may be without contact with the leader, may take for a barrier or a write, or may owe a report."""
 
-    asked_silence_s: float = 0.5
-    """The same limit while a request waits and there is another server, which should answer within a second; see ``silence``."""
+    gives_up: bool = False
+    """Whether a timer ends silent streams. For those that are forwarded to another datacenter: a new one may get another server there."""
 
-    is_lenient: bool = True
-    """Whether these limits grow while the servers seem overloaded; see ``silence``."""
+    idle_after_s: float = 5.0
+    """A hub that no request has used for this time is idle."""
 
-    rest_after_s: float = 5.0
-    """A hub that no request has used for this time rests; see ``attention``."""
-
-    resting_report_s: float = 10.0
-    """Longest time between two reports that a resting hub accepts. After a longer time gRPC would send a ping instead."""
+    idle_report_s: float = 10.0
+    """Longest time between two reports that an idle hub accepts. After a longer time gRPC would send a ping instead."""
 
     rebalance_s: float = 10.0
     """When a server is added, the processes that move to it do so within this time."""

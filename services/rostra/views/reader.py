@@ -41,6 +41,11 @@ class Reader(Protocol):
         """Changes whenever a view is changed, added or released. While it stays the same, everything derived from views stays valid."""
         ...
 
+    def use(self) -> None:
+        """Takes note of a request that is answered from a cache, so that the views are not left idle. The other methods do so themselves;
+        reading a property does not."""
+        ...
+
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         """Returns the current views at once, without a check of their freshness; None if this process does not have one of them."""
         ...

@@ -21,7 +21,6 @@ from rostra.common.model.history import History
 from rostra.common.model.secret import bounded_secret
 from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
 from rostra.errors import Busy, RostraError
-from rostra.views.attention import Attention
 from rostra.views.barriers import Barrier
 
 MAX_BYTES: Final = 64 * 1024 * 1024
@@ -46,7 +45,8 @@ class Driver(Protocol):
     """The part of the driver of the Watch stream that this module needs."""
 
     upstream: str
-    attention: Attention
+
+    def need(self) -> None: ...
 
     def wake(self) -> None: ...
 
@@ -114,7 +114,7 @@ class TokenWatch:
         self._streams = itertools.count(1)
         self._stream = 0
         self._missed_at: float | None = None
-        """When a look-up first found that there is no stream; None while there is one."""
+        """When a look-up first found that there is no server; None while there is one."""
         self._as_topics = False
         self._to_add: dict[int, str] = {}
         self._to_remove: list[int] = []
@@ -135,8 +135,14 @@ class TokenWatch:
     @property
     def upstream(self) -> str:
         """Address of the catalog; empty if there is none."""
-        self._driver.attention.use()
         return self._driver.upstream
+
+    @property
+    def is_asking(self) -> bool:
+        return bool(self._asked)
+
+    def server_found(self) -> None:
+        self._missed_at = None
 
     async def look_up(self, secret: str, *, is_fresh: bool, patience_s: float, holds: bool) -> TokenGrants | None:
         """What a token may do; None if it is not valid. A token that the server does not know may be new, so that answer is confirmed by a
@@ -177,7 +183,7 @@ class TokenWatch:
         """Starts a stream, and asks about all tokens again. ``as_topics``: the server is of version 0.2."""
         self._as_topics = as_topics
         self._make_room()
-        self._stream, self._missed_at = next(self._streams), None
+        self._stream = next(self._streams)
         self._to_add = {number: token.secret for number, token in self._numbered.items()}
         self.renewing = set(self._to_add)
 
@@ -260,7 +266,7 @@ class TokenWatch:
         if not token.askers:
             self._asked[token] = asyncio.Event()
         token.askers += 1
-        self._driver.attention.use()
+        self._driver.need()
         return token
 
     def _end(self, token: _Token) -> None:
@@ -294,7 +300,7 @@ class TokenWatch:
 
     def _expects_server(self, now: float) -> bool:
         """Whether there is a server, or this process may only be starting or moving to another one."""
-        if not self._stream and self._missed_at is None:
+        if not self._driver.upstream and self._missed_at is None:
             self._missed_at = now
         return self._missed_at is None or now < self._missed_at + self._hold_s
 

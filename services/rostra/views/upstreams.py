@@ -1,9 +1,7 @@
-"""The catalogs that a hub may connect to, and the order in which it tries them."""
+"""The catalogs that a hub may connect to."""
 
 from __future__ import annotations
 
-import math
-import random
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
@@ -23,8 +21,8 @@ class Upstream(Struct, frozen=True):
 class Upstreams(Protocol):
     """Source of candidates: the servers in the gossip member list, a fixed list, or the catalog of the same process.
 
-    The hub calls it before each attempt, at most 500 ms apart, so changes need no notification. A working stream is kept even if its server
-    is no longer listed, because gossip can be wrong about a server that answers.
+    The hub asks regularly, so changes need no notification. A working stream is kept even if its server is no longer listed, because gossip
+    can be wrong about a server that answers.
     """
 
     def candidates(self) -> Sequence[Upstream]:
@@ -54,35 +52,3 @@ class FixedUpstreams:
 
     def population(self) -> int:
         return 0
-
-
-class Rotation:
-    """Tries the candidates in turn. Each process has its own order, so that a fleet spreads over the servers, also when one is lost."""
-
-    def __init__(self, rng: random.Random) -> None:
-        self._rng = rng
-        self._last = ""
-        self._step = 0
-
-    def choose(self, candidates: Sequence[Upstream], prefer: str = "") -> Upstream | None:
-        """Returns the candidate with the address ``prefer``, else the one after the last choice, else a random one; None if there is
-        none."""
-        if not candidates:
-            return None
-        addresses = [candidate.address for candidate in candidates]
-        if prefer in addresses:
-            chosen = candidates[addresses.index(prefer)]
-        elif self._last in addresses:
-            chosen = candidates[(addresses.index(self._last) + self._step_among(len(candidates))) % len(candidates)]
-        else:
-            chosen = self._rng.choice(candidates)
-        self._last = chosen.address
-        return chosen
-
-    def _step_among(self, count: int) -> int:
-        """A step that has no divisor in common with ``count`` reaches every candidate. It is kept while it fits."""
-        if count <= 2:
-            return 1
-        while math.gcd(self._step, count) != 1:
-            self._step = self._rng.randrange(1, count)
-        return self._step

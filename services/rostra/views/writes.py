@@ -7,23 +7,33 @@ Pure: the driver takes batches, passes in results, and watches the deadlines.
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Sequence
+from itertools import islice
 from typing import Final, Generic, TypeVar
 
 from msgspec import Struct
 
 from rostra.common.role_clients.messages import WriteResult
-from rostra.errors import Busy, NoLeader, NoServers, NotLeader, NotReady, RostraError, Timeout, Unavailable, UnknownOutcome
-from rostra.views.barriers import ANSWER_SLACK_S
+from rostra.errors import (
+    Busy,
+    NoLeader,
+    NoPath,
+    NoServers,
+    NotConnected,
+    NotLeader,
+    NotReady,
+    RostraError,
+    Timeout,
+    Unavailable,
+    UnknownOutcome,
+)
 
 MAX_BATCH_COUNT: Final = 256
 MAX_BATCH_BYTES: Final = 1 << 19
 
-SLOW_S: Final = 0.1
-"""If a write has no result after this time, the hub checks whether the server is alive."""
-
-NOT_DONE: Final = (NotLeader, NoLeader, NoServers, NotReady)
-"""Errors that guarantee that the write was not proposed."""
+NOT_DONE: Final = (NoLeader, NoPath, NoServers, NotConnected, NotLeader, NotReady)
+"""Errors that guarantee that the request has changed nothing."""
 
 P = TypeVar("P")
 T = TypeVar("T")
@@ -39,12 +49,13 @@ class WriteState(enum.Enum):
 
 class PendingWrite(Struct, Generic[P, T], eq=False):
     """A write without a final result, for the caller with ``token`` at the address ``client``, whose request has ``trace``.
-    ``uncertain``: it was sent before, and its result is unknown. The last four fields describe the last attempt: the write's number on the
-    stream, when it was sent, how long the server may take, and when an answer is overdue."""
+    ``uncertain``: it was sent before, and its result is unknown. ``sequence`` is its number on the stream, and
+    ``timeout_s`` how long the server may take, both of the last attempt."""
 
     payload: P
     size: int
-    ticket: T
+    future: T
+    began_at: float
     deadline: float
     token: str = ""
     client: str = ""
@@ -52,9 +63,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     state: WriteState = WriteState.QUEUED
     uncertain: bool = False
     sequence: int = 0
-    sent_at: float = 0.0
     timeout_s: float = 0.0
-    answer_by: float = 0.0
 
     def timeout_error(self) -> RostraError:
         """Returns the error for a write whose time is up."""
@@ -66,7 +75,7 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
 class Decided(Struct, Generic[T], frozen=True):
     """The final result of a write. ``watch_told`` is that of ``WriteResult``."""
 
-    ticket: T
+    future: T
     index: int
     error: RostraError | None
     watch_told: bool = False
@@ -90,17 +99,17 @@ class Writes(Generic[P, T]):
         return bool(self._queue)
 
     def add(
-        self, payload: P, size: int, ticket: T, deadline: float, token: str = "", client: str = "", trace: str = ""
+        self, payload: P, size: int, future: T, now: float, deadline: float, token: str = "", client: str = "", trace: str = ""
     ) -> PendingWrite[P, T]:
         """Adds a write to the queue. Raises ``Busy`` if there are too many."""
         if len(self) >= self._max_pending:
             raise Busy(f"{self._max_pending} writes are under way")
-        write = PendingWrite(payload, size, ticket, deadline, token, client, trace)
+        write = PendingWrite(payload, size, future, now, deadline, token, client, trace)
         self._queue[write] = None
         return write
 
-    def take(self, now: float, patience_s: float) -> Sequence[PendingWrite[P, T]]:
-        """Returns the next batch, which is in flight from now on. ``patience_s`` is how long one server may take for a write."""
+    def take(self, now: float) -> Sequence[PendingWrite[P, T]]:
+        """Returns the next batch, which is in flight from now on."""
         batch: list[PendingWrite[P, T]] = []
         size = 0
         for write in self._queue:
@@ -112,8 +121,7 @@ class Writes(Generic[P, T]):
             del self._queue[write]
             self._last_sequence += 1
             write.sequence, write.state = self._last_sequence, WriteState.IN_FLIGHT
-            write.sent_at, write.timeout_s = now, max(0.0, min(patience_s, write.deadline - now))
-            write.answer_by = now + write.timeout_s + ANSWER_SLACK_S
+            write.timeout_s = max(0.0, write.deadline - now)
             self._in_flight[write.sequence] = write
         return batch
 
@@ -130,7 +138,7 @@ class Writes(Generic[P, T]):
             self._queue_again([write])
             return write
         write.state = WriteState.FORGOTTEN
-        return Decided(write.ticket, result.index, error, result.watch_told)
+        return Decided(write.future, result.index, error, result.watch_told)
 
     def lost(self) -> None:
         """Takes the loss of the stream. Writes in flight may have been applied; they are sent again before all others."""
@@ -140,13 +148,10 @@ class Writes(Generic[P, T]):
             write.uncertain = True
         self._queue_again(writes)
 
-    def is_slow(self, now: float) -> bool:
-        """Whether a write has waited for its result for longer than normal."""
-        return any(now - write.sent_at > SLOW_S for write in self._in_flight.values())
-
-    def overdue(self, now: float) -> bool:
-        """Whether the server has sent no result for a write in time, not even an error."""
-        return any(write.answer_by < now for write in self._in_flight.values())
+    @property
+    def oldest_at(self) -> float:
+        """Since when the oldest write waits; infinite if none does."""
+        return min((write.began_at for write in (*islice(self._in_flight.values(), 1), *islice(self._queue, 1))), default=math.inf)
 
     def forget(self, write: PendingWrite[P, T]) -> None:
         """Removes a write, because its caller has its result or has given up."""

@@ -54,7 +54,7 @@ SESSION_IDS: Final = tuple(f"00000000-0000-4000-8000-{number:012}" for number in
 MAX_TOPICS: Final = 6
 """Fewer than there are: one always gives way."""
 HOLD_S: Final = 7.0
-PATIENCE_S: Final = 0.5
+LATE_S: Final = 1.0
 TICK_S: Final = 0.25
 NO_TIME: Final = 0
 """Of the log. Only the catalog knows since when a check is in its state, so views could not be compared with it. Each entry has
@@ -357,7 +357,7 @@ class Hub:
     def tick(self) -> None:
         """Every so often: what is over is given up, and a server that does not answer is left."""
         self.world.after(TICK_S, self.tick)
-        if self.barriers.overdue(self.world.now):
+        if (asked_at := self.barriers.asked_at) is not None and self.world.now > asked_at + LATE_S:
             self.break_off()
         self.subscriptions.sweep(self.world.now)
         expired = set(self.barriers.expire(self.world.now))
@@ -386,7 +386,7 @@ class Hub:
             return
         while (request := self.subscriptions.take()) is not None:
             stream.send(request)
-        if self.subscriptions.lists_live and (closed := self.barriers.take(self.world.now, PATIENCE_S)):
+        if self.subscriptions.lists_live and (closed := self.barriers.take(self.world.now)):
             stream.send(closed[0])
 
     def take(self, event: object) -> None:

@@ -81,6 +81,9 @@ class Catalog:
             return None
         return self._view(topic)
 
+    def use(self) -> None:
+        pass
+
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         views = [self.look(topic) for topic in topics]
         found = tuple(view for view in views if view is not None)

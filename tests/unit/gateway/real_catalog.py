@@ -13,6 +13,7 @@ from rostra.common.model.changes import Command
 from rostra.common.model.consensus import CommittedEntry
 from rostra.common.model.servers import Datacenter
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.views.connection import Connection
 from rostra.views.servers import Servers
 from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.catalog.conftest import World as Catalog
@@ -28,12 +29,13 @@ HOLD_WITHOUT_LEADER_S = 0.01
 class CatalogHub(SmallHub):
     """Its state is that of the catalog role, whose server leads unless ``leader`` is set to False."""
 
-    upstream, silent = "n1", ""
+    upstream = "n1"
 
     def __init__(self, datacenter: str = "dc1") -> None:
         self.catalog = Catalog()
         self.channel = InProcessChannel(self.catalog.handlers, verify=True)
-        self.servers = Servers(FixedUpstreams([Upstream(self.upstream, self.channel)]), self, HOLD_S, random.Random(1))
+        self.connection = Connection(Upstream(self.upstream, self.channel))
+        self.servers = Servers(FixedUpstreams([self.connection.upstream]), self, HOLD_S, random.Random(1))
         self.catalog.start(self.channel, hold_s=HOLD_S, identity=replace(IDENTITY, datacenter=datacenter))
         super().__init__()
         publications = self.catalog.role.driver.publications

@@ -113,6 +113,9 @@ class SmallHub:
             self.changes += 1
         return view
 
+    def use(self) -> None:
+        pass
+
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
         views = tuple(self.views.get(topic) or self._load(topic) for topic in topics)
         return Reading(views, self.contact, barrier.consistency if barrier else Consistency.STALE)

@@ -11,7 +11,7 @@ import pytest
 
 from rostra.common.model.topics import NODES, SERVICES, Topic
 from rostra.errors import RostraError
-from rostra.views.attention import IS_BACKGROUND
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.reader import CatalogWriter

@@ -3,18 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 
 from rostra.common.model.consistency import Consistency
 from rostra.errors import NoServers, RostraError
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
+from rostra.views.upstreams import Upstream
+from tests.support.waiting import until
 
 
 class Views:
-    """A barrier is answered when ``has_leader`` is set. ``asked`` is set by the first one."""
+    """It begins at the catalog "first". A barrier is answered when ``has_leader`` is set. ``asked`` is set by the first one."""
 
     def __init__(self) -> None:
-        self.upstream, self.silent = "first", ""
+        self.upstream = "first"
+        self.upstreams: Sequence[Upstream] = ()
         self.asked, self.has_leader = asyncio.Event(), asyncio.Event()
         self.has_leader.set()
+        self._connections: dict[str, Connection] = {}
+
+    @property
+    def connection(self) -> Connection | None:
+        found = next((each for each in self.upstreams if each.address == self.upstream), None)
+        return found and self._connections.setdefault(found.address, Connection(found))
+
+    def leave(self, reason: Reason) -> None:
+        self._connections.pop(self.upstream).end(reason)
+        self.upstream = "second"
+
+    async def connected(self) -> Connection | None:
+        await until(lambda: self.connection is not None)
+        return self.connection
+
+    def use(self) -> None:
+        pass
 
     def no_leader_error(self) -> RostraError:
         return NoServers(())

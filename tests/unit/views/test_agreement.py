@@ -54,14 +54,14 @@ class Process:
 )
 def test_a_process_follows_its_catalog(own: AccessMode, catalog: AccessMode, is_on: bool) -> None:
     process = Process(own, "a")
-    process.agreement.follow("a", Hello(catalog))
+    process.agreement.follow(Hello(catalog))
     assert (process.callers.is_on, process.callers.refusal, process.drops) == (is_on, "", 0)
 
 
 def test_an_older_catalog_does_not_undo_what_a_newer_one_has_said() -> None:
     process = Process(OFF, "a", "b")
-    process.agreement.follow("a", Hello(ON))
-    process.agreement.follow("b", Hello(UNKNOWN))
+    process.agreement.follow(Hello(ON))
+    process.agreement.follow(Hello(UNKNOWN))
     assert process.callers.is_on
 
 
@@ -76,11 +76,11 @@ async def test_without_a_catalog_that_agrees_every_token_is_refused_until_one_do
         process.agreement.check(hello)
     for address, drops in (("a", 0), ("a", 0), ("b", 1)):
         with pytest.raises(NotServed, match=reason):
-            process.agreement.follow(address, hello)
+            process.agreement.accept(address, hello)
         assert process.drops == drops
     with pytest.raises(NotServed, match=reason):
         await process.callers.rights("")
-    process.agreement.follow("a", Hello(own))
+    process.agreement.follow(Hello(own))
     process.tokens.upstream = "a"
     assert await process.callers.rights("")
     assert process.callers.is_on is (own is ON)

@@ -12,7 +12,6 @@ from rostra.errors import NoLeader
 from rostra.views.barriers import Barriers
 
 HOLD_S = 7.0
-PATIENCE_S = 2.0
 
 
 @pytest.fixture
@@ -23,7 +22,7 @@ def barriers() -> Barriers[int]:
 
 def send(barriers: Barriers[int], now: float) -> tuple[int, int]:
     """Number of the barrier sent, and how many requests it serves."""
-    closed = barriers.take(now, PATIENCE_S)
+    closed = barriers.take(now)
     assert closed is not None
     return closed[0].number, closed[1]
 
@@ -54,9 +53,9 @@ def test_one_is_in_flight_and_one_fills_for_each_mode(barriers: Barriers[int]) -
     barriers.join(Consistency.DEFAULT, 0.0)
     send(barriers, 0.0)
     barriers.join(Consistency.DEFAULT, 0.0)
-    assert barriers.take(0.0, PATIENCE_S) is None, "the second batch waits for the first barrier"
+    assert barriers.take(0.0) is None, "the second batch waits for the first barrier"
     barriers.join(Consistency.CONSISTENT, 0.0)
-    closed = barriers.take(0.0, PATIENCE_S)
+    closed = barriers.take(0.0)
     assert closed is not None
     assert closed[0].consistency is Consistency.CONSISTENT, "the other mode does not"
 
@@ -67,7 +66,7 @@ def test_a_barrier_that_failed_is_sent_again_with_all_who_came_meanwhile(barrier
     second = barriers.join(Consistency.DEFAULT, 0.5)
     delay_s = barriers.failed(number, 1.0)
     assert 0.010 <= delay_s <= 0.500
-    assert barriers.take(1.0, PATIENCE_S) is None, "not before the back-off"
+    assert barriers.take(1.0) is None, "not before the back-off"
     number, served = send(barriers, 1.0 + delay_s)
     assert served == 2
     reached = barriers.reached(number, 3)
@@ -97,14 +96,12 @@ def test_after_the_hold_time_everybody_is_given_up_and_new_requests_are_refused_
     barriers.join(Consistency.DEFAULT, 7.2)
 
 
-def test_a_server_is_given_its_patience_but_never_more_than_the_requests_have(barriers: Barriers[int]) -> None:
+def test_a_server_is_given_the_time_that_the_requests_have(barriers: Barriers[int]) -> None:
     barriers.join(Consistency.DEFAULT, 0.0)
-    closed = barriers.take(0.0, PATIENCE_S)
+    closed = barriers.take(0.0)
     assert closed is not None
-    assert closed[0].timeout_s == PATIENCE_S
-    assert not barriers.overdue(2.4)
-    assert barriers.overdue(2.6), "it did not even say that it failed"
+    assert closed[0].timeout_s == HOLD_S
     barriers.lost()
-    closed = barriers.take(6.0, PATIENCE_S)
+    closed = barriers.take(6.0)
     assert closed is not None
     assert closed[0].timeout_s == 1.0

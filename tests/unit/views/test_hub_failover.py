@@ -15,7 +15,6 @@ from rostra.common.model.topics import NODES, SERVICES
 from rostra.errors import NoServers
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
-from rostra.views.silence import LOOK_S
 from rostra.views.upstreams import Upstream
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
@@ -68,7 +67,7 @@ async def test_a_hub_whose_catalog_dies_moves_to_another_at_once(world: World) -
     await world.add_catalog()
     await world.add_catalog()
     world.cluster.register("n1", "web")
-    hub = await world.add_hub(limits=HubLimits(patience_s=60.0, silence_s=60.0))
+    hub = await world.add_hub(limits=HubLimits(timeout_s=60.0, max_lag_s=60.0))
     view = (await hub.read([WEB], DEFAULT)).views[0]
     first, second = world.serving(), world.other()
     await first.stop()
@@ -135,7 +134,7 @@ async def test_reads_under_way_are_asked_again_of_the_next_catalog(world: World)
 async def test_a_catalog_that_is_cut_off_from_the_leader_is_left_for_one_that_is_not(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(limits=HubLimits(patience_s=0.1))
+    hub = await world.add_hub()
     first, second = world.serving(), world.other()
     first.cut_off = True
     await hub.read([NODES], DEFAULT)
@@ -145,29 +144,18 @@ async def test_a_catalog_that_is_cut_off_from_the_leader_is_left_for_one_that_is
 async def test_a_catalog_that_falls_silent_is_taken_for_dead(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    await world.add_hub(limits=HubLimits(silence_s=0.2))
+    await world.add_hub(limits=HubLimits(timeout_s=0.1))
     first, second = world.serving(), world.other()
     first.silent = True
     await until(lambda: second.watched)
     await until(lambda: not first.watched)
 
 
-async def test_a_catalog_that_falls_silent_is_asked_although_nobody_does_and_left(world: World) -> None:
-    await world.add_catalog()
-    await world.add_catalog()
-    await world.add_hub(hold_s=60.0, limits=HubLimits(patience_s=60.0, silence_s=60.0))
-    first, second = world.serving(), world.other()
-    first.silent = True
-    first.barrier_gate.clear()
-    await until(lambda: second.watched)
-    assert first.barriers
-
-
 async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(world: World) -> None:
-    """It breaks no connection and refuses nothing; the other limits are far away. How soon, ``test_silence`` says."""
+    """It breaks no connection and refuses nothing; the other limits are far away. How soon, ``test_failover`` says."""
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(patience_s=60.0, silence_s=60.0))
+    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(max_lag_s=60.0))
     first, second = world.serving(), world.other()
     first.silent = True
     first.barrier_gate.clear()
@@ -179,7 +167,7 @@ async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(worl
 async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(patience_s=60.0, silence_s=60.0))
+    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(max_lag_s=60.0))
     await hub.write(Deregistration("none"))
     first, second = world.serving(), world.other()
     first.silent = True
@@ -194,7 +182,7 @@ async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(w
 async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_wait(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(limits=HubLimits(patience_s=60.0))
+    hub = await world.add_hub(limits=HubLimits(max_lag_s=60.0))
     first = world.serving()
     first.barrier_gate.clear()
     read = asyncio.create_task(hub.read([NODES], DEFAULT))
@@ -341,7 +329,7 @@ async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_die
         home = world.serving()
         world.cluster.leader_at = world.other().name
         await until(lambda: hub.contact.leader_address != "")
-        await skip(2 * LOOK_S)
+        await skip(1.0)
         assert home.watched
     async with hub_on(world, population=1) as hub:
         leader = next(catalog for catalog in world.catalogs if catalog.name == world.cluster.leader_at)

@@ -24,8 +24,10 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.errors import NoLeader, NoPath, NoServers, NotConnected, NotServed, RostraError, Unavailable, UnknownOutcome
+from rostra.views.failover import Reason
 from rostra.views.servers import Servers
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.virtual_time import in_virtual_time
 
 from .moving_views import Views
 
@@ -55,7 +57,9 @@ class Channel:
 
 def servers_of(first: Any, second: Any = None, *, views: Any = None, hold_s: float = 60.0) -> Servers:
     catalogs = FixedUpstreams([Upstream("second", second or Channel()), Upstream("first", first)])
-    return Servers(catalogs, views or Views(), hold_s, random.Random(1))
+    views = views or Views()
+    views.upstreams = catalogs.candidates()
+    return Servers(catalogs, views, hold_s, random.Random(1))
 
 
 async def no_chunks() -> AsyncIterator[bytes]:
@@ -95,16 +99,32 @@ WITHOUT_LEADER: list[Call] = [
 ]
 
 
-async def test_a_call_to_a_paused_server_is_repeated_where_the_views_have_moved() -> None:
+@pytest.mark.parametrize(
+    ("repeat", "reason", "after_s", "expected"),
+    [
+        *((Repeat.FREELY, reason, 0.0, "to the second") for reason in Reason),
+        (Repeat.WITH_ID, Reason.LATE, 0.0, "to the second"),
+        (Repeat.FREELY, Reason.CHOICE, 61.0, "to the first"),
+        (Repeat.FREELY, Reason.BEHIND, 61.0, "the server has no contact with a leader"),
+        (Repeat.NEVER, Reason.BEHIND, 0.0, "to the first"),
+        (Repeat.NEVER, Reason.SILENT, 0.0, "the server fell silent (i/o timeout)"),
+    ],
+)
+@in_virtual_time
+async def test_a_call_follows_the_views_unless_it_cannot_be_repeated_and_may_still_succeed(
+    repeat: Repeat, reason: Reason, after_s: float, expected: str
+) -> None:
     views = Views()
 
     async def attempt(channel: Any, hold_s: float) -> Any:
         if channel == "to the first":
-            views.upstream, views.silent = "second", "first"
-            await asyncio.Event().wait()
+            await asyncio.sleep(after_s)
+            views.leave(reason)
+            await asyncio.sleep(1.0)
         return channel
 
-    assert await servers_of("to the first", "to the second", views=views).ask(attempt, Repeat.FREELY) == "to the second"
+    asked = servers_of("to the first", "to the second", views=views).ask(attempt, repeat)
+    assert str(*await asyncio.gather(asked, return_exceptions=True)) == expected
 
 
 @pytest.mark.parametrize("call", [*APPLIED_ONCE, *NOT_REPEATED, *READS])

@@ -13,12 +13,8 @@ import pytest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import key_topic
 from rostra.common.role_clients.streams import BidiStream
-from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import RostraError, Unavailable
-from rostra.views import silence
-from rostra.views.callers import DownPolicy
 from rostra.views.hub import Hub
-from rostra.views.silence import CALM_S, LARGE_FLEET
 from rostra.views.upstreams import FixedUpstreams
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
@@ -29,14 +25,13 @@ WEB = service_topic("web")
 
 
 @asynccontextmanager
-async def running(population: int = 0, down_policy: DownPolicy | None = None, hold_s: float = 600.0) -> AsyncIterator[tuple[World, Hub]]:
+async def running(hold_s: float = 600.0) -> AsyncIterator[tuple[World, Hub]]:
     world = World("in-process")
     for _ in range(2):
         await world.add_catalog()
     world.cluster.register("n1", "web")
     upstreams = FixedUpstreams(world.upstreams)
-    setattr(upstreams, "population", lambda: population)
-    hub = Hub(upstreams, IDENTITY, hold_s=hold_s, down_policy=down_policy, rng=random.Random(1))
+    hub = Hub(upstreams, IDENTITY, hold_s=hold_s, rng=random.Random(1))
     task = asyncio.create_task(hub.run())
     try:
         yield world, hub
@@ -69,9 +64,9 @@ async def test_a_hub_with_a_slow_loop_gets_a_server_and_another_if_that_falls_si
 
 @pytest.mark.parametrize("lag_s", [0.7, 1.5])
 @in_virtual_time
-async def test_a_hub_of_a_large_fleet_stops_moving_between_overloaded_servers(lag_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_hub_stops_moving_between_overloaded_servers(lag_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tests.unit.views.fake_catalog.CONTACT_S", 4 * lag_s)
-    async with running(LARGE_FLEET) as (world, hub):
+    async with running() as (world, hub):
         for catalog in world.catalogs:
             catalog.lag_s = lag_s
         for _ in range(5):
@@ -79,19 +74,13 @@ async def test_a_hub_of_a_large_fleet_stops_moving_between_overloaded_servers(la
         assert int(hub.stats()["views"]["reconnects"]) <= 3
 
 
-@pytest.mark.parametrize(
-    ("population", "down_policy", "wanted_s"),
-    [(LARGE_FLEET, None, [0.5, 1.0, 2.0]), (LARGE_FLEET - 1, None, [0.5] * 4 + [1.0, 2.0]), (LARGE_FLEET, DownPolicy.DENY, [0.5] * 3)],
-)
 @in_virtual_time
-async def test_the_patience_grows_sooner_in_a_large_fleet_and_only_for_a_while(
-    population: int, down_policy: DownPolicy | None, wanted_s: list[float]
-) -> None:
-    async with running(population, down_policy) as (world, hub):
+async def test_the_timeout_grows_with_moves_in_a_row_and_only_for_a_while() -> None:
+    async with running() as (world, hub):
         await hub.read([WEB], Consistency.DEFAULT)
-        assert [await seconds_to_leave(world, hub) for _ in wanted_s] == pytest.approx([each + 0.2 for each in wanted_s], abs=0.25)
-        await asyncio.sleep(CALM_S)
-        assert await seconds_to_leave(world, hub) < 1.0
+        assert [await seconds_to_leave(world, hub) for _ in range(5)] == pytest.approx([0.5, 0.5, 1.0, 2.0, 2.0], abs=0.01)
+        await asyncio.sleep(10.0)
+        assert await seconds_to_leave(world, hub) == pytest.approx(0.5, abs=0.01)
 
 
 @pytest.mark.parametrize("consistency", [Consistency.DEFAULT, Consistency.STALE])
@@ -123,15 +112,3 @@ async def test_a_call_that_is_cancelled_while_it_sends_does_not_end_its_task() -
     stream = BidiStream[object, object](lambda: SimpleNamespace(write=cancelled, cancel=lambda: None), object())
     with pytest.raises(Unavailable, match="cancelled"):
         await stream.__aenter__()
-
-
-@pytest.mark.parametrize(("keys", "least_s", "most_s"), [(0, 0.0, 1.0), (100, 1.5, HOLD_S / 2)])
-@in_virtual_time
-async def test_a_hub_with_many_topics_gives_its_server_more_time(
-    keys: int, least_s: float, most_s: float, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(silence, "TOPICS_A_STEP", 10)
-    async with running() as (world, hub):
-        await hub.read([WEB], Consistency.DEFAULT)
-        hub.peek([key_topic(b"%d" % number) for number in range(keys)])
-        assert least_s <= await seconds_to_leave(world, hub) <= most_s

@@ -14,7 +14,6 @@ from rostra.common.model.proto_access import shared_grants
 from rostra.common.role_clients.token_messages import TokenState, TokenStates
 from rostra.errors import Busy, NoLeader, RostraError
 from rostra.views import token_watch
-from rostra.views.attention import Attention
 from rostra.views.token_watch import TokenWatch
 from tests.support.virtual_time import in_virtual_time
 
@@ -34,7 +33,7 @@ class Server:
     upstream = "here"
 
     def __init__(self) -> None:
-        self.attention = Attention(60.0, lambda: None)
+        self.need = lambda: None
         self.history = History()
         self.watch = TokenWatch(self, self.history, 100.0)
         self.changed: list[str] = []
@@ -188,8 +187,8 @@ async def test_a_look_up_waits_the_hold_time_unless_a_server_is_long_missing(has
     server = Server()
     for _ in range(2):
         server.reconnect()
-        if not has_server:
-            server.watch.close()
+        server.watch.server_found()
+        server.upstream = "here" if has_server else ""
         for wait_s in waits_s:
             task = await server.ask("a", holds=holds)
             assert not (await asyncio.wait([task], timeout=wait_s - 1))[0]

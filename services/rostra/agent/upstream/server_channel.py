@@ -21,7 +21,9 @@ from rostra.common.rpc.rated_methods import OPERATIONS
 from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import DETAIL_KEY, error_from_rpc, rpc_from_error
 from rostra.errors import Busy, RostraError, Unavailable, UnknownOutcome
-from rostra.views.servers import MAY_BE_DONE, NOT_DONE, Servers
+from rostra.views.failover import Reason
+from rostra.views.servers import MAY_BE_DONE, Servers
+from rostra.views.writes import NOT_DONE
 
 MAX_STREAMS: Final = 500
 MAX_CALLS: Final = 300
@@ -107,10 +109,10 @@ class _Stream:
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         with _as_status(), self._places.taken():
-            self._call = self._begin(await self._servers.channel())
-            server = self._servers.address
+            connection = await self._servers.connection()
+            self._call = self._begin(connection.upstream.channel)
             self._has_begun.set()
-            while (answer := await self._servers.unless_silent(self._call.read(), server)) is not aio.EOF:
+            while (answer := await connection.follow(self._call.read(), Reason.BEHIND)) is not aio.EOF:
                 yield answer
 
 

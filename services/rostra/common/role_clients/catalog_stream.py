@@ -86,12 +86,13 @@ class CatalogStreamClient:
         self.is_near = isinstance(channel, InProcessChannel)
         self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
 
-    def watch(self, place: Place | None = None, *, receipts: bool = False) -> WatchStream:
+    def watch(self, place: Place | None = None, *, receipts: bool = False, may_wait: bool = False, is_idle: bool = False) -> WatchStream:
         """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare.
-        ``receipts``: the caller sends a ``Receipt`` for each part that asks for one."""
+        ``receipts``: the caller sends a ``Receipt`` for each part that asks for one. ``may_wait``: the server may put it into its line
+        of newcomers, behind others if it ``is_idle``."""
         watch_id = secrets.randbits(63) | 1
         opening = catalog_stream_pb2.WatchRequest(
-            hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts
+            hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts, may_wait=may_wait, idle=is_idle
         )
         if place is not None:
             opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
@@ -107,6 +108,7 @@ class CatalogStreamClient:
 class _CatalogStream(BidiStream[Request, Response]):
     """``access`` is the mode of the catalog. ``refusal`` is why it refuses all requests; empty if it serves."""
 
+    limits_hello = False
     access = AccessMode.UNKNOWN
     refusal = ""
 

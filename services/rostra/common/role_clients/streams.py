@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar
 
@@ -37,6 +37,9 @@ class BidiStream(Generic[Request, Response]):
     ``cluster_id`` and ``peer`` come from the server's Hello. After an error the stream cannot be used any more.
     """
 
+    limits_hello = True
+    """False: the caller decides how long it waits for the Hello."""
+
     def __init__(self, method: Any, *opening: Request) -> None:
         """``opening`` is the Hello, followed by any other messages to send before the server's Hello arrives."""
         self._method = method
@@ -44,14 +47,6 @@ class BidiStream(Generic[Request, Response]):
         self._call: Any = None
         self.cluster_id = ""
         self.peer = ""
-        self.was_late = False
-        """Whether the opening failed because no Hello came in time."""
-        self._hello_s = HELLO_TIMEOUT_S
-
-    def patient(self, factor: int) -> Self:
-        """Lets the server take so many times as long for its Hello."""
-        self._hello_s = HELLO_TIMEOUT_S * factor
-        return self
 
     async def __aenter__(self) -> Self:
         try:
@@ -59,14 +54,13 @@ class BidiStream(Generic[Request, Response]):
         except aio.UsageError:
             raise Unavailable("the channel to the server was closed") from None
         try:
-            async with _timeout_in_steps(self._hello_s, HELLO_STEPS):
+            async with _timeout_in_steps(HELLO_TIMEOUT_S, HELLO_STEPS) if self.limits_hello else nullcontext():
                 for message in self._opening:
                     await self.write(message)
                 self._accept(await self.read())
         except TimeoutError:
             self._call.cancel()
-            self.was_late = True
-            raise Unavailable(f"no Hello within {self._hello_s:g} s") from None
+            raise Unavailable(f"no Hello within {HELLO_TIMEOUT_S:g} s") from None
         except BaseException:
             self._call.cancel()
             raise

@@ -23,6 +23,7 @@ from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.catalog.conftest import World, stop
 from tests.unit.catalog.guarded import settings, start, token
 from tests.unit.views.known_tokens import KnownTokens
+from tests.unit.views.moving_views import Views
 
 LIST, INSTALL, USE, REMOVE, FORCE_LEAVE = GossipOperation
 
@@ -37,7 +38,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 def judge_of(*servers: Handlers) -> CatalogJudge:
     """The judge of an agent without the ``acl`` block."""
     upstreams, views = FixedUpstreams([Upstream("here", InProcessChannel(each)) for each in servers]), KnownTokens({})
-    return CatalogJudge(Servers(upstreams, cast(Any, views), 60.0, random.Random(1)), Callers(views, "dc1"))
+    return CatalogJudge(Servers(upstreams, cast(Any, Views()), 60.0, random.Random(1)), Callers(views, "dc1"))
 
 
 @pytest.mark.parametrize("is_older", [False, True])

@@ -26,6 +26,7 @@ from rostra.v1.registration_pb2_grpc import (
     RegistrationServiceStub,
     add_RegistrationServiceServicer_to_server,
 )
+from rostra.views.failover import Reason
 from rostra.views.servers import Servers
 from rostra.views.upstreams import FixedUpstreams, Upstream
 from tests.unit.views.moving_views import Views
@@ -57,11 +58,10 @@ class Server(RegistrationServiceServicer, KeyValueServiceServicer):
         if self.fault == "has no leader":
             raise NoLeader
         if self.fault:
-            self.views.upstream = "second"
+            self.views.leave({"dies": Reason.ENDED, "hangs": Reason.SILENT, "is cut off": Reason.BEHIND}[self.fault])
         if self.fault == "dies":
             await context.abort(grpc.StatusCode.UNAVAILABLE, "Socket closed")
-        if self.fault == "hangs":
-            self.views.silent = "first"
+        if self.fault:
             await asyncio.Event().wait()
         return answer
 
@@ -76,6 +76,7 @@ class Agent:
             handlers.add(add_RegistrationServiceServicer_to_server, server)
             handlers.add(add_KeyValueServiceServicer_to_server, server)
             upstreams.append(Upstream(name, InProcessChannel(handlers)))
+        self.views.upstreams = upstreams
         servers: Any = ServerChannel(Servers(FixedUpstreams(upstreams), self.views, 1.0, random.Random(1)))
         channel = InProcessChannel(forward(("RegistrationService", "KeyValueService"), servers))
         self.programs, self.keys = RegistrationServiceStub(channel), KeyValueServiceStub(channel)
@@ -123,12 +124,12 @@ async def test_a_read_moves_to_the_next_server_but_a_write_is_never_sent_twice(f
     agent = Agent()
     agent.first.fault = fault
     assert await outcome(agent.keys.GetKeys(GetKeysRequest())) == GetKeysResponse()
-    agent.views.upstream, agent.views.silent = "first", ""
+    agent.views.upstream = "first"
     assert isinstance(await outcome(agent.keys.PutKey(PutKeyRequest())), UnknownOutcome)
     assert (agent.first.calls, agent.second.calls) == (2, 1)
 
 
-@pytest.mark.parametrize("fault", ["dies", "hangs"])
+@pytest.mark.parametrize("fault", ["dies", "hangs", "is cut off"])
 async def test_a_stream_ends_with_its_server_and_the_next_one_gets_another(fault: str) -> None:
     agent = Agent()
     agent.first.fault = fault

@@ -75,7 +75,7 @@ class Bench:
         self.upstreams = []
         self.world.role.stream_servicer.end_watches(NotReady("gone"))
         await until(lambda: not self.hub.upstream)
-        self.hub._watch_driver.lost_at -= 10
+        self.hub._failover_driver.lost_at -= 10
 
 
 def nodes_in(reading: Reading) -> list[str]:

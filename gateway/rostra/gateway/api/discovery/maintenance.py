@@ -14,7 +14,8 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import DONE, Answer, HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, required_flag
-from rostra.views.servers import MAY_BE_DONE, NOT_DONE
+from rostra.views.servers import MAY_BE_DONE
+from rostra.views.writes import NOT_DONE
 
 
 class MaintenanceEndpoints(Subject):

@@ -1,0 +1,56 @@
+"""Notices whether requests use a hub (docs/design/failover.md#idle-agents).
+
+An idle hub still gets every change of its topics. But it accepts rare reports, and is in no hurry to replace a lost server. The first
+request ends this at once.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterator
+from contextvars import ContextVar
+from typing import Final
+
+IS_BACKGROUND: Final = ContextVar("the task waits for no request", default=False)
+"""Set by tasks that work for the whole life of the process. A hub stays idle during their reads, waits and writes."""
+
+
+class Activity:
+    """The hub is idle after ``idle_after_s`` without use. ``on_change`` is called when it begins or ceases to be idle."""
+
+    def __init__(self, idle_after_s: float, on_change: Callable[[], None]) -> None:
+        self.is_idle = False
+        self._idle_after_s = idle_after_s
+        self._on_change = on_change
+        self._is_used = True
+        self._used_at = 0.0
+        self._waits = 0
+
+    def use(self) -> None:
+        """Takes note of a request. Every read calls it, so it reads no clock."""
+        if not (self._is_used or IS_BACKGROUND.get()):
+            self._is_used = True
+            if self.is_idle:
+                self.is_idle = False
+                self._on_change()
+
+    @contextlib.contextmanager
+    def kept(self) -> Iterator[None]:
+        """The hub is in use during the block, unless the task is in the background."""
+        count = 0 if IS_BACKGROUND.get() else 1
+        self.use()
+        self._waits += count
+        try:
+            yield
+        finally:
+            self._waits -= count
+
+    def tick(self, now: float, *, is_busy: bool) -> None:
+        """Call it regularly. ``is_busy``: something waits for the server."""
+        if self.is_idle:
+            return
+        if self._is_used or self._waits:
+            self._is_used, self._used_at = False, now
+        elif not is_busy and now - self._used_at >= self._idle_after_s:
+            self.is_idle = True
+            self._on_change()

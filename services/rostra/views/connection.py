@@ -1,0 +1,56 @@
+"""The time for which a hub uses one server. The Write stream and all other calls go to that server, and end with it."""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Awaitable
+from typing import Final, TypeVar
+
+from rostra.errors import Unavailable
+from rostra.views.failover import Reason
+from rostra.views.upstreams import Upstream
+
+T = TypeVar("T")
+
+WHY: Final = {
+    Reason.ENDED: "the stream of the server has ended",
+    Reason.CHOICE: "another server is the leader, or new",
+    Reason.LATE: "the server did not answer in time",
+    Reason.BEHIND: "the server has no contact with a leader",
+    Reason.SILENT: "the server fell silent (i/o timeout)",
+}
+
+
+class Connection:
+    """``watch_id`` names the Watch stream at that server."""
+
+    def __init__(self, upstream: Upstream, watch_id: int = 0) -> None:
+        self.upstream = upstream
+        self.watch_id = watch_id
+        self._calls: dict[asyncio.Timeout, tuple[Reason, float]] = {}
+        self._reason: Reason | None = None
+
+    async def follow(self, answer: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf) -> T:
+        """Returns the answer of a call. Raises ``Unavailable`` if the hub leaves the server for the reason ``ends_at`` or a higher one, or
+        for any reason before ``repeatable_until``. A paused server keeps its connections, so the call would not end by itself."""
+        try:
+            async with asyncio.timeout(None) as limit:
+                self._calls[limit] = (ends_at, repeatable_until)
+                if self._reason is not None:
+                    self.end(self._reason)
+                try:
+                    return await answer
+                finally:
+                    self._calls.pop(limit, None)
+        except TimeoutError:
+            if self._reason is None or not limit.expired():
+                raise
+            raise Unavailable(WHY[self._reason]) from None
+
+    def end(self, reason: Reason) -> None:
+        self._reason, now = reason, asyncio.get_running_loop().time()
+        for limit, (ends_at, repeatable_until) in tuple(self._calls.items()):
+            if reason >= ends_at or now < repeatable_until:
+                del self._calls[limit]
+                limit.reschedule(now)

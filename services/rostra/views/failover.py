@@ -1,0 +1,240 @@
+"""Decides which server a hub uses, when it leaves it, and how long it pauses (docs/design/failover.md). Pure.
+
+*Make before break.* A server that is silent, behind or late is only in *doubt*. The hub keeps it, and makes an *attempt* at another one: it
+opens a stream and reads the first report. It moves if that server is fresh, and drops the attempt if its own server recovers first.
+A *round* asks each other server once. If none is fresh, the best one that answered is used.
+
+The driver tells what happens and calls ``step``. Then it keeps a stream to ``server`` and to each of ``attempts``, and closes all others.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+import random
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.consistency import Contact
+from rostra.common.role_clients.messages import REPORT_S
+from rostra.common.rpc.back_off import BackOff
+from rostra.views.limits import HubLimits
+from rostra.views.near_leader import NearLeader
+from rostra.views.rebalance import Rebalance
+
+MAX_BACKOFF: Final = 4
+"""The timeouts double with each further round, up to this factor. A request then still reaches the next server within the hold time."""
+
+
+class Reason(enum.IntEnum):
+    """Why a hub leaves its server. The higher, the less a call to that server is worth waiting for."""
+
+    ENDED = 1
+    """The stream has ended."""
+    CHOICE = 2
+    """Another server is the leader, or new."""
+    LATE = 3
+    """It does not answer a barrier or a write."""
+    BEHIND = 4
+    """It has no contact with a leader."""
+    SILENT = 5
+
+
+class Demand(Struct, frozen=True):
+    """What the hub needs. ``waits``: something waits for a server. ``asked_at``: since when a barrier is pending, during which the server
+    reports often. ``oldest_at``: since when the oldest barrier or write waits. ``may_choose``: a move would cost little."""
+
+    is_idle: bool = False
+    waits: bool = False
+    asked_at: float = math.inf
+    oldest_at: float = math.inf
+    may_choose: bool = True
+
+
+class Attempt(Struct):
+    """``applied_index`` is None until the server has reported."""
+
+    began_at: float
+    is_fresh: bool = False
+    applied_index: int | None = None
+
+
+class Failover:
+    """``server`` is empty if there is none. ``reason`` is why the hub left, or is about to leave, its last server. ``is_lost``: ``server``
+    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh."""
+
+    def __init__(self, limits: HubLimits, rng: random.Random) -> None:
+        self.server = ""
+        self.attempts: dict[str, Attempt] = {}
+        self.reason = Reason.ENDED
+        self.is_lost = self.is_exhausted = False
+        self.heard_at = math.inf
+        self._limits = limits
+        self._rng = rng
+        self._lot = rng.random()
+        self._retry = BackOff(rng)
+        self._rebalance = Rebalance(rng, limits.rebalance_s)
+        self._near_leader = NearLeader(rng, limits.leader_seats, limits.rebalance_s)
+        self._report = Contact()
+        self._moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
+        self._behind_at = math.inf
+        self._rounds = 0
+        self._tried: set[str] = set()
+        self._used_at: dict[str, float] = {}
+        self._chosen = ""
+
+    def reported(self, report: Contact, now: float, *, is_hindered: bool = False) -> bool:
+        """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
+        before = (self._behind_at, self._report.leader_address)
+        self._report = report
+        self._behind_at = math.inf if self._is_fresh(report) and not is_hindered else min(self._behind_at, now)
+        return before != (self._behind_at, report.leader_address)
+
+    def answered(self, address: str, report: Contact, *, is_hindered: bool = False) -> None:
+        """Takes the first report of an attempt."""
+        attempt = self.attempts[address]
+        attempt.is_fresh, attempt.applied_index = self._is_fresh(report) and not is_hindered, report.applied_index
+
+    def failed(self, address: str, now: float) -> None:
+        """Takes the end of the stream of ``server`` or of an attempt."""
+        self._drop(address, now)
+        self._pause_until = now + self._retry.next_delay_s()
+        if address == self.server:
+            self.server, self.reason, self.is_lost, self._doubted_at = "", Reason.ENDED, False, now
+            self._round_ended_at = -math.inf
+
+    def served(self) -> None:
+        """Takes note that the stream of ``server`` works."""
+        self._retry.reset()
+
+    def woke(self, now: float) -> None:
+        """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
+        self._active_at = now
+
+    def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
+        """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
+        timeout_s = self._limits.timeout_s * (1 if demand.waits and not demand.is_idle else 2) * self._backoff()
+        # A server announces rare reports if it has many idle hubs. They all lose it at once, and must not all come to the next at once.
+        spread_s = self._lot * self._report.next_within_ms / 2000 if demand.is_idle and not demand.waits else 0.0
+        lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
+        self.is_lost = now >= lost_at
+        self._give_up(now, addresses)
+        doubt_at, reason = self._doubt(demand, timeout_s, spread_s)
+        if now < doubt_at and (self.server or not self.attempts):
+            self._stay(now, addresses, population, demand)
+            next_at = doubt_at
+        else:
+            self.reason, self._doubted_at = reason, now if self.server else self._doubted_at
+            next_at = self._race(now, addresses, timeout_s + spread_s)
+        self.is_exhausted |= all(address == self.server for address in addresses)
+        return min(next_at, lost_at) if now < lost_at else next_at
+
+    def _is_fresh(self, report: Contact) -> bool:
+        return report.known_leader and report.last_contact_ms <= 1000 * self._limits.max_lag_s
+
+    def _backoff(self) -> int:
+        """The first round does not count: most servers that fail are dead, not overloaded."""
+        return min(1 << max(0, self._rounds - 1), MAX_BACKOFF)
+
+    def _report_due(self, demand: Demand) -> float:
+        announced = self.heard_at + max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
+        return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
+
+    def _doubt(self, demand: Demand, timeout_s: float, spread_s: float) -> tuple[float, Reason]:
+        """When the server is in doubt, unless it speaks before, and why."""
+        if not self.server:
+            return self._doubted_at + spread_s, self.reason
+        silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
+        return min(
+            (silent_at + timeout_s, Reason.SILENT),
+            (self._behind_at + timeout_s + spread_s, Reason.BEHIND),
+            (max(demand.oldest_at, self._moved_at) + self._limits.max_lag_s * self._backoff(), Reason.LATE),
+        )
+
+    def _give_up(self, now: float, addresses: Sequence[str]) -> None:
+        """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""
+        for address, attempt in tuple(self.attempts.items()):
+            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.max_lag_s * self._backoff()):
+                self._drop(address, now)
+        if self.is_lost and self._limits.gives_up:
+            self.failed(self.server, now)
+
+    def _drop(self, address: str, now: float) -> None:
+        self.attempts.pop(address, None)
+        self._tried.add(address)
+        self._used_at[address] = now
+        self._near_leader.lost(address, now)
+
+    def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
+        """Nothing is in doubt. Only a move by choice may be attempted."""
+        self.attempts = {address: each for address, each in self.attempts.items() if address == self._chosen}
+        if not self.server or self._behind_at < math.inf:
+            return
+        self._tried.clear()
+        self.is_exhausted, self._round_ended_at = False, -math.inf
+        if now > self._doubted_at + MAX_BACKOFF * self._limits.max_lag_s:
+            self._rounds = 0
+        attempt = self.attempts.get(self._chosen)
+        if attempt is None:
+            self._chosen = self._choose(now, addresses, population) if demand.may_choose else ""
+            if self._chosen:
+                self.attempts[self._chosen] = Attempt(now)
+        elif attempt.is_fresh:
+            self.reason = Reason.CHOICE
+            self._move(self._chosen, now)
+        elif attempt.applied_index is not None:
+            self._drop(self._chosen, now)
+
+    def _choose(self, now: float, addresses: Sequence[str], population: int) -> str:
+        newcomer = self._rebalance.choose_server(addresses, self.server, now)
+        leader = self._report.leader_address
+        if leader in addresses and self._near_leader.has_seat(population):
+            return self._near_leader.choose_server(leader, addresses, self.server, population, now)
+        return newcomer
+
+    def _race(self, now: float, addresses: Sequence[str], wait_s: float) -> float:
+        """There is no server, or it is in doubt. ``wait_s`` is the time after which an attempt gets another beside it, and the pause after
+        a round in which servers answered. Returns the time of the next step."""
+        if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
+            self._rounds += bool(self.server)
+            self._move(winner, now)
+            return now
+        pending = (self.attempts[address].began_at for address in self._pending())
+        if now < (wait_until := max(self._pause_until, max(self._round_ended_at, *pending, -math.inf) + wait_s)):
+            return wait_until
+        self._used_at = {address: self._used_at.get(address) or -self._rng.random() for address in addresses}
+        untried = [each for each in addresses if each != self.server and each not in self.attempts and each not in self._tried]
+        if untried:
+            address = min(untried, key=self._used_at.__getitem__)
+            self.attempts[address], self._used_at[address] = Attempt(now), now
+            return now + wait_s
+        next_at = now if self._tried or self.attempts.keys() - self._pending() else now + wait_s
+        self._end_round(now)
+        return next_at
+
+    def _pending(self) -> list[str]:
+        return [address for address, attempt in self.attempts.items() if attempt.applied_index is None]
+
+    def _end_round(self, now: float) -> None:
+        """No server is fresh. One that lags is better than none, or than one that lags more."""
+        answers = {address: each.applied_index for address, each in self.attempts.items() if each.applied_index is not None}
+        best = max(answers, key=answers.__getitem__, default="")
+        is_speaking = self.server and self.reason is not Reason.SILENT
+        if best and (not is_speaking or (self.reason is Reason.BEHIND and answers[best] > self._report.applied_index)):
+            self._move(best, now)
+        self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
+        self._tried.clear()
+        self.is_exhausted = True
+        if answers:
+            self._rounds, self._round_ended_at = self._rounds + 1, now
+
+    def _move(self, address: str, now: float) -> None:
+        if self.server and self.reason is not Reason.CHOICE:
+            self._drop(self.server, now)
+        self.is_exhausted &= not self.attempts[address].is_fresh
+        self.server, self.attempts, self.is_lost = address, {}, False
+        self.heard_at = self._moved_at = now
+        self._behind_at, self._chosen = math.inf, ""
+        self._tried.clear()
