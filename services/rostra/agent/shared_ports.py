@@ -1,4 +1,4 @@
-"""Lets several processes of one role serve the same ports (docs/design/agent.md#replacing-a-process).
+"""Lets several processes of one role serve the same ports (docs/design/processes.md#replacing-a-process).
 
 A new process gets the sockets themselves from one that runs (``SCM_RIGHTS``, unix(7)). So all have one queue of connections and one buffer
 of datagrams, and these stay when a process ends. Only processes that may use the data folder can ask: for all others the port is in use.

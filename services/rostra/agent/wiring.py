@@ -1,4 +1,4 @@
-"""Selects the channel to each role. No other module decides this (docs/design/agent.md#channels)."""
+"""Selects the channel to each role. No other module decides this (docs/design/channels.md)."""
 
 from __future__ import annotations
 

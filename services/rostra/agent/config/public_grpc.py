@@ -1,4 +1,4 @@
-"""Rules for a gRPC port that the configuration does not mention: it is no more open than the HTTP API (docs/design/agent.md#configuration).
+"""Rules for a gRPC port that the configuration does not mention: it is no more open than the HTTP API (docs/design/configuration.md).
 
 Consul opens that port only on request. So a file that was written for Consul restricts HTTP, and has no reason to name gRPC.
 """

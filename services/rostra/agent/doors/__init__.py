@@ -1,4 +1,4 @@
-"""The gRPC listeners of a process (docs/design/agent.md#doors).
+"""The gRPC listeners of a process (docs/design/doors.md).
 
 ``doors``            the server port and the role doors, and how they recognise their callers; built from ``parts``
 ``rights``           asks a catalog about tokens at these doors; ``operators_servicer`` passes calls of older agents to it

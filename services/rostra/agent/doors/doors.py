@@ -1,4 +1,4 @@
-"""The doors of a process, and how each recognises its callers (docs/design/agent.md#doors). ``rostra.common.rpc.who_may_call`` says what
+"""The doors of a process, and how each recognises its callers (docs/design/doors.md). ``rostra.common.rpc.who_may_call`` says what
 they offer."""
 
 from __future__ import annotations

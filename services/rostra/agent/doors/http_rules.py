@@ -1,4 +1,4 @@
-"""Applies the rules of the HTTP API to a gRPC port that the configuration does not mention (docs/design/agent.md#configuration)."""
+"""Applies the rules of the HTTP API to a gRPC port that the configuration does not mention (docs/design/configuration.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gRPC port for clients, which a process with the gateway has (docs/design/agent.md#doors)."""
+"""The gRPC port for clients, which a process with the gateway has (docs/design/doors.md)."""
 
 from __future__ import annotations
 

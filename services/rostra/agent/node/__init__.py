@@ -1,4 +1,4 @@
-"""How the processes of a node know and reach each other (docs/design/agent.md#the-processes-of-a-node).
+"""How the processes of a node know and reach each other (docs/design/processes.md).
 
 ``own``       this process: its description, and how it carries out an order
 ``link``      the stream from this process to the one with gossip

@@ -1,4 +1,4 @@
-"""TLS for all listeners and for connections between agents (docs/design/agent.md#tls).
+"""TLS for all listeners and for connections between agents (docs/design/tls.md).
 
 ``material``      reads and checks the files of one ``tls`` section
 ``certificates``  the current certificates of a process, with reload

@@ -1,4 +1,4 @@
-"""Tells from the certificate of a caller what kind of process it is (docs/design/agent.md#callers)."""
+"""Tells from the certificate of a caller what kind of process it is (docs/design/tls.md#callers)."""
 
 from __future__ import annotations
 

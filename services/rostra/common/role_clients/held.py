@@ -1,4 +1,4 @@
-"""A channel whose calls wait for a role in another process while that is replaced (docs/design/agent.md#replacing-a-process)."""
+"""A channel whose calls wait for a role in another process while that is replaced (docs/design/processes.md#replacing-a-process)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Doors: the listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/agent.md#doors).
+"""Doors: the listeners on which a process serves gRPC methods, on TCP addresses or unix sockets (docs/design/doors.md).
 
 Every door also serves ``grpc.health.v1`` and reflection. A health check without a service name tells whether the process is alive. With the
 full name of a service, it asks the role of that service whether it is ready.

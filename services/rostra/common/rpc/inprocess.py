@@ -1,7 +1,7 @@
 """A channel without a socket, between roles in one process and one event loop.
 
 Generated stubs accept it like any ``grpc.aio.Channel``. Messages, methods, deadlines, cancellation, errors, flow control and message limits
-are the same (docs/design/agent.md#channels), even the exception that a broken stream raises. A contract test runs every client over both
+are the same (docs/design/channels.md), even the exception that a broken stream raises. A contract test runs every client over both
 kinds of channel. Messages are passed on without a copy, so a message must not change once it is sent. With ``verify`` (for tests), the
 channel serialises each message at both ends and fails if they differ.
 

@@ -1,4 +1,4 @@
-"""One row for each gRPC method: who may call it at each kind of listener (docs/design/agent.md#doors), which HTTP requests do the same, and
+"""One row for each gRPC method: who may call it at each kind of listener (docs/design/doors.md), which HTTP requests do the same, and
 how it counts for the rate limits. ``rostra.common.rpc.gate`` enforces who may call.
 
 A listener does not offer a method without a row, or with ``None`` in its column: the call ends with UNIMPLEMENTED. The unix sockets of

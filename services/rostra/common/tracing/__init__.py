@@ -1,4 +1,4 @@
-"""Follows a request through the services (docs/design/agent.md#following-a-request).
+"""Follows a request through the services (docs/design/processes.md#following-a-request).
 
 ``traces``  checks ``X-Request-Id`` and ``traceparent``, and packs both into the text that travels with the request
 ``steps``   the part of one service: a line of its log, and a span

@@ -1,4 +1,4 @@
-"""Tickets prove that a caller is a server, where certificates cannot (docs/design/agent.md#tickets).
+"""Tickets prove that a caller is a server, where certificates cannot (docs/design/doors.md#tickets).
 
 The program that answers at the address of a server counts as that server. Each call to another server carries a secret ticket that is valid
 only there. The receiver asks the servers that it knows, over its own connections, for the digests of their tickets, and compares.
