@@ -19,6 +19,7 @@ td, th { border-bottom: 1px solid #e5e7eb; padding: .25em .9em .25em 0; text-ali
 td.number { text-align: right } .no { color: #b91c1c; font-weight: bold } .yes { color: #15803d } svg { max-width: 100%; height: auto }
 """
 TITLE: Final = "rostra beside its peers"
+BOLD: Final = "Ratios in bold are worse than the peer's figure.\n"
 CODE: Final = re.compile("`([^`]+)`")
 HEADS: Final = ("", "rostra", "peer", "ratio", "wanted", "reached", "samples")
 BESIDE: Final = (": p99", ": processor")
@@ -50,8 +51,8 @@ def summary(report: Report) -> str:
     """In a sentence."""
     asked = [row for result in report.results for row in result.rows if row.is_reached is not None]
     reached = sum(row.is_reached is True for row in asked)
-    missing = sum(len(result.problems) for result in report.results)
-    return f"{reached} of {len(asked)} figures are as wanted" + (f"; {missing} measurements failed" if missing else "")
+    is_incomplete = any(result.problems for result in report.results)
+    return f"{reached} of {len(asked)} figures are as wanted" + (", and some could not be measured" if is_incomplete else "")
 
 
 def plots(report: Report) -> dict[str, str]:
@@ -64,8 +65,7 @@ def markdown(report: Report) -> str:
     """The results, without a title and without the samples."""
     parts = [
         _introduction(report),
-        "The columns p99 and processor show the latency and the processor time of a request, each with its ratio. Ratios in bold are worse "
-        "than the peer's figure.\n",
+        f"The columns p99 and processor show the latency and the processor time of a request, each with its ratio. {BOLD}",
         _table(("", ""), [[what, value] for what, value in report.about.items()]),
     ]
     parts += ["## What falls short\n", "\n".join(f"- {line}" for line in shortcomings(report)) or "Nothing that was asked for.", ""]
@@ -76,16 +76,17 @@ def markdown(report: Report) -> str:
         parts.append(f"## {result.topic.title}\n")
         if f"{result.topic.key}.svg" in made:
             parts.append(f"![{result.topic.title}]({result.topic.key}.svg)\n")
-        parts += [f"**Not whole:** `{problem}`\n" for problem in result.problems]
+        parts += [f"Some rows are missing, because a run failed (`{problem}`).\n" for problem in result.problems]
         parts.append(_results(result.rows))
     return "\n".join(parts).rstrip() + "\n"
 
 
 def brief(report: Report) -> str:
-    """The plots, with the tables folded away."""
-    parts = [_introduction(report).rstrip() + f" Machine: {report.about['machine']}. Peer: Consul {report.about['Consul']}.\n"]
+    """The plots, with the tables folded away. The text of the page says why a run failed."""
+    parts = [_introduction(report).rstrip() + f" Machine: {report.about['machine']}. Peer: Consul {report.about['Consul']}.\n", BOLD]
     for result in report.results:
-        parts += [f"**Not whole:** `{problem}`\n" for problem in result.problems]
+        if result.problems:
+            parts.append(f"{result.topic.title}: some rows are missing, because a run failed.\n")
         if _plot(result):
             parts.append(f"![{result.topic.title}]({result.topic.key}.svg)\n")
             parts.append(f"<details><summary>{result.topic.title}, as a table</summary>\n\n{_results(result.rows)}\n</details>\n")
@@ -132,14 +133,15 @@ def html(report: Report) -> str:
         if not (result.rows or result.problems):
             continue
         parts.append(f"<h2>{escape(result.topic.title)}</h2>{made.get(f'{result.topic.key}.svg', '')}")
-        parts += [f'<p class="no">Not whole: {escape(problem)}</p>' for problem in result.problems]
+        parts += [f'<p class="no">Some rows are missing, because a run failed ({escape(problem)}).</p>' for problem in result.problems]
         parts.append(_html_table(HEADS, [_cells(row) for row in result.rows]))
     return "\n".join(parts) + "\n</html>\n"
 
 
 def headlines(report: Report, folder: str) -> str:
-    """The table of README.md. The whole report is in ``folder``."""
-    table = _table(("", "rostra", "peer", "ratio"), [[title, *_cells(row)[1:4]] for title, row in _headline_rows(report)])
+    """The table of README.md, in which a ratio above 1 is always better. The whole report is in ``folder``."""
+    lines = [[title, *_cells(row)[1:3], f"{drawn.advantage(row):.2f}" if row.ratio else ""] for title, row in _headline_rows(report)]
+    table = _table(("", "rostra", "peer", "ratio: above 1, rostra is better"), lines)
     where = f"Measured with rostra {report.about['rostra']} on {report.about['machine']} ([all figures]({folder}README.md))."
     return f"{table}\n{where} {report.note}".rstrip() + "\n" if folder else table
 
@@ -169,7 +171,7 @@ def _introduction(report: Report) -> str:
     kind = "in brief (fewer and shorter samples)" if report.quick else "at length"
     return (
         f"{summary(report)}. They were taken {kind} in {report.took_s / 60:.0f} minutes by `python benchmarks/report.py`."
-        " Figures are medians; a ratio is the median of interleaved pairs, ours to the peer's."
+        " Figures are medians; a ratio is the median of interleaved pairs, rostra's figure to the peer's."
         f" Measured with rostra {report.about['rostra']}. {report.note}"
     ).rstrip() + "\n"
 

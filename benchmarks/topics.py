@@ -30,7 +30,7 @@ TOPICS: Final = (
         ["fleet.py"],
         ["fleet.py -rounds 2 -seconds 1"],
         {
-            "the mix": "a fleet's mix of DNS, health, watches, keys, renewals and transactions: processor time of all agents for a request",
+            "the mix": "a fleet's mix of DNS, health, watches, keys, renewals and transactions",
             "rate: keys": "reads of 100,000 different keys at one server",
             "rate: DNS": "DNS questions for 3,000 different services at one server",
             "rate: DNS of a popular service": "DNS questions for one service of 20 instances",

@@ -1,7 +1,7 @@
 # Every service by itself: the servers of servers.yaml with one container for each role in a pod, and DNS as a Deployment of its own that
 # scales without them. Apply this instead of the StatefulSet in servers.yaml; its Services and its PodDisruptionBudget stay.
 #
-# The containers of a pod are one node: they share its network and its volume, where each role's door is a unix socket.
+# The containers of a pod are one node: they share its network and its volume, where each role listens on a unix socket.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

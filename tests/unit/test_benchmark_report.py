@@ -77,8 +77,9 @@ def test_rows_are_read_as_they_were_written_but_for_what_never_ended(benchmarks:
 def test_the_report_says_in_words_what_falls_short_and_what_is_missing(benchmarks: Any, found: Any) -> None:
     text = benchmarks.pages.markdown(found)
     assert "- Requests, slow <p99>: 1.50 of Consul's, wanted at most 1.00" in text
-    assert "**Not whole:** `some.py: exit code 1`" in text
-    assert benchmarks.pages.summary(found) == "2 of 3 figures are as wanted; 1 measurements failed"
+    assert "Some rows are missing, because a run failed (`some.py: exit code 1`)." in text
+    assert "Requests: some rows are missing, because a run failed." in benchmarks.pages.brief(found)
+    assert benchmarks.pages.summary(found) == "2 of 3 figures are as wanted, and some could not be measured"
     assert "slow &lt;p99&gt;" in benchmarks.pages.html(found)
 
 
@@ -102,7 +103,7 @@ def test_publishing_puts_the_headlines_between_the_marks_of_the_readme(
     assert "| slow <p99> | 3 ms | 2 (Consul) | **1.50** |" in (tmp_path / "docs/benchmarks/README.md").read_text()
     readme = (tmp_path / "README.md").read_text()
     assert f"| {next(iter(benchmarks.topics.TOPICS[0].headlines.values()))} | 60 requests/s | 10 (Consul) | 6.00 |" in readme
-    assert "| the row that rostra loses most: slow <p99> | 3 ms | 2 (Consul) | 1.50 |" in readme
+    assert "| the row that rostra loses most: slow <p99> | 3 ms | 2 (Consul) | 0.67 |" in readme
     assert "](docs/benchmarks/README.md)" in readme
     assert readme.partition("<!-- end of benchmarks -->")[2] == (ROOT / "README.md").read_text().partition("<!-- end of benchmarks -->")[2]
 

@@ -72,6 +72,10 @@ def test_the_index_names_every_page() -> None:
     assert pages - set(LINK.findall(texts()["docs/README.md"])) == {"README.md", "package.md"}
 
 
+def test_the_readme_fits_120_lines() -> None:
+    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
+
+
 @pytest.mark.parametrize("name", PUBLIC)
 def test_a_public_module_can_be_imported(name: str) -> None:
     package = importlib.import_module(name.removesuffix(".*"))
