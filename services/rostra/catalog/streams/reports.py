@@ -1,4 +1,4 @@
-"""Decides when each Watch stream gets a report of this server's freshness (docs/design/agent.md#agents-at-rest).
+"""Decides when each Watch stream gets a report of this server's freshness (docs/design/failover.md#idle-agents).
 
 A stream gets one every second. If its watcher rests, it may get them more rarely, and each one then says when the next is due. Pure.
 """
