@@ -8,6 +8,7 @@ do not block the event loop. Several changes in one turn of the loop cause one c
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -15,7 +16,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from rostra.common.model.topics import Topic
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.rpc.time_slices import TimeSlice, TurnLimit
 from rostra.errors import NotReady, RostraError
 from rostra.views import metrics
 from rostra.views.reader import Reading
@@ -56,7 +57,8 @@ class WaitingReaders:
 
     def __init__(self, find_views: FindViews, asked_at: Callable[[], float | None]) -> None:
         self._asked_at = asked_at
-        self._left, self._renewed_at = WAKES, 0.0
+        self._wakes = TurnLimit(WAKES)
+        self._woken_at = deque([-math.inf] * WAKES, maxlen=WAKES)
         self._find_views = find_views
         self._groups: dict[Topics, _Group] = {}
         self._due: OrderedDict[_Group, deque[_Waiter]] = OrderedDict()
@@ -137,12 +139,10 @@ class WaitingReaders:
     def _check(self) -> None:
         loop, time_slice = asyncio.get_running_loop(), TimeSlice()
         now, asked_at = loop.time(), self._asked_at()
-        if asked_at is None or now < asked_at + BEHIND_S or now >= self._renewed_at + BEHIND_PERIOD_S:
-            self._left, self._renewed_at = WAKES, now
-        elif not self._left:
+        if asked_at is not None and asked_at + BEHIND_S <= now < self._woken_at[0] + BEHIND_PERIOD_S:
             loop.call_later(BEHIND_S / 10, self._check)
             return
-        while self._due:
+        while self._due and self._wakes.left:
             group, waiters = next(iter(self._due.items()))
             try:
                 reading = self._update(group)
@@ -155,15 +155,17 @@ class WaitingReaders:
             while reading is not None and waiters:
                 waiter = waiters.popleft()
                 _check_one(waiter, reading)
-                self._left -= waiter.future.done()
-                if not self._left or time_slice.is_over():
+                if waiter.future.done():
+                    self._wakes.count()
+                    self._woken_at.append(now)
+                if not self._wakes.left or time_slice.is_over():
                     break
             if not waiters:
                 del self._due[group]
                 if group.changed_again:
                     group.changed_again = False
                     self._due[group] = deque(group.waiters)
-            if not self._left or time_slice.is_over():
+            if time_slice.is_over():
                 break
         if self._due:
             loop.call_soon(self._check)

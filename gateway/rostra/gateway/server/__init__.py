@@ -9,7 +9,6 @@
 ``view_reads``   catalog reads, which wait without a task; ``key_gets`` does the same for keys and short lists
 ``reply``        sends an answer, whole or as a stream
 ``door``         state that all connections share
-``bursts``       spreads thousands of blocking queries over many turns of the loop
 ``clients``      the limits on the connections of one address
 ``long_queries`` the limit on the memory of blocking queries with long heads
 ``request_log``  logs each answered request

@@ -10,6 +10,7 @@ from typing import Any, Final, Protocol
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.rpc.rates import Rates
+from rostra.common.rpc.time_slices import TurnLimit
 from rostra.gateway import metrics
 from rostra.gateway.api.base.commands import CommandBatch
 from rostra.gateway.api.base.route import Table
@@ -18,7 +19,6 @@ from rostra.gateway.reads.batches import Batch
 from rostra.gateway.reads.parking import Parking
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
-from rostra.gateway.server.bursts import Bursts
 from rostra.gateway.server.clients import Clients, Use
 from rostra.gateway.server.guard import Guard
 from rostra.gateway.server.key_gets import KeyGets
@@ -31,6 +31,8 @@ from rostra.views.barriers import Barrier
 from rostra.views.reader import BatchWriter
 
 SWEEP_S: Final = 1.0
+QUERIES_IN_A_TURN: Final = 4
+"""Blocking queries that begin in one turn of the loop. Each takes a part of a millisecond, and thousands may arrive in the same instant."""
 SWEEP_AT_ONCE: Final = 1000
 HAND_OVER_S: Final = 1.0
 """In place of ``drain_s``, if another gateway serves the port meanwhile."""
@@ -80,7 +82,7 @@ class Door:
         self.key_gets = KeyGets(keys, self.spawn)
         self.commands = CommandBatch(writer, self.spawn)
         self.parking = Parking(reads, self.spawn)
-        self.bursts = Bursts()
+        self.bursts = TurnLimit(QUERIES_IN_A_TURN)
         self.excess_bytes = 0
         """Of all blocking queries in progress; see ``long_queries``."""
         self.request_log = RequestLog()

@@ -20,7 +20,6 @@ from rostra.gateway.http.answer import CLOSES, KEEPS, KEEPS_OLD, Answer, error_a
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.heads import CONTINUE, Refused, awaits_continue, bad_request, check_head, escape_line
 from rostra.gateway.server import long_queries
-from rostra.gateway.server.bursts import MAX_BYTES
 from rostra.gateway.server.clients import TOO_MANY, WAITING, Use
 from rostra.gateway.server.cycle import Cycle
 from rostra.gateway.server.door import Door
@@ -28,6 +27,8 @@ from rostra.gateway.server.memo import MISSES, TRY_EVERY
 from rostra.gateway.server.request_log import started
 from rostra.gateway.server.router import Head
 
+MAX_HELD_BYTES: Final = 4096
+"""A longer blocking query never waits for its turn."""
 MESSAGE_SLACK_BYTES: Final = 64 * 1024
 """Bytes that the framing of a chunked body may add."""
 STILL_SENDING: Final = frozenset({"header_bytes", "body_bytes"})
@@ -162,7 +163,7 @@ class HttpProtocol(asyncio.Protocol):
         """What looks like a blocking query may wait for its turn. A wrong guess changes only the order among connections."""
         if self._held:
             self._take_held()
-        if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_BYTES and not self._in_message:
+        if b"index=" in data and data.startswith(b"GET ") and len(data) <= MAX_HELD_BYTES and not self._in_message:
             self._held = data
             self.door.bursts.run(self._take_held)
         else:

@@ -28,6 +28,6 @@
 ``first_answer``        one request to several servers, for reads that must not wait for one that hangs
 ``hold_time``           how long a request waits for a leader
 ``stream_tasks``        tasks that run beside the generator of a stream
-``time_slices``         long work that lets other tasks run, and the order of its slices
+``time_slices``         shares out the turns of the event loop: long work in slices, and a limit on short steps
 ``until_first_ends``    runs the tasks of a stream until the first of them ends
 """

@@ -6,12 +6,16 @@ Slices wait in three lanes. Each lane has one slice in each turn, so none can ho
 - The process's own work, such as applying the log, takes turns (``TimeSlice()``).
 - The first slice of each request that may be long runs in the order of arrival (``begin_request``). Most requests need no second one.
 - Of the requests that need more, the oldest goes first. So few are in progress at a time, and one whose client reads slowly holds no place.
+
+Steps that are short, but come in thousands, pass a ``TurnLimit`` instead.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextvars import Context, copy_context
 from functools import lru_cache
 from heapq import heappop, heappush
 from itertools import count
@@ -71,6 +75,48 @@ async def in_slices(items: Iterable[T], time_slice: TimeSlice | None = None) -> 
         yield item
         if number % CHECK_EVERY == 0 and time_slice.is_over():
             await time_slice.next()
+
+
+class TurnLimit:
+    """Runs at most ``steps`` steps in one turn of the event loop. Further ones wait in order of arrival; equal ones share a place.
+
+    It counts steps and reads no clock, because most of them only wake a task, whose work comes later.
+    """
+
+    def __init__(self, steps: int) -> None:
+        self._steps = self.left = steps
+        self._waiting: OrderedDict[Callable[[], None], Context] = OrderedDict()
+
+    def run(self, step: Callable[[], None]) -> None:
+        """Calls ``step`` now, or in a later turn with the caller's context variables, such as its token."""
+        if self.left:
+            self.count()
+            step()
+        else:
+            self._waiting[step] = copy_context()
+
+    def hurry(self, step: Callable[[], None]) -> None:
+        """Calls ``step`` now if it waits."""
+        if step in self._waiting:
+            self._waiting.pop(step).run(step)
+
+    def forget(self, step: Callable[[], None]) -> None:
+        self._waiting.pop(step, None)
+
+    def count(self) -> None:
+        """Counts a step of a caller that has checked ``left``. The count is renewed only when it is used up, so most cost no callback."""
+        self.left -= 1
+        if not self.left:
+            asyncio.get_running_loop().call_soon(self._renew)
+
+    def _renew(self) -> None:
+        self.left = self._steps
+        while self.left and self._waiting:
+            step, context = self._waiting.popitem(last=False)
+            try:
+                context.run(self.run, step)
+            except Exception as error:  # as in a callback of its own: the other steps go on
+                asyncio.get_running_loop().call_exception_handler({"message": f"Exception in {step!r}", "exception": error})
 
 
 class _Lane:

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 from prometheus_client import REGISTRY
 
-from rostra.gateway.server.bursts import AT_ONCE
+from rostra.gateway.server.door import QUERIES_IN_A_TURN
 from rostra.gateway.server.protocol import HttpProtocol
 from rostra.gateway.settings import Limits
 from tests.support.waiting import until
@@ -34,7 +34,7 @@ def refused(why: str) -> float:
 
 
 async def test_other_requests_pass_a_burst_and_each_connection_keeps_its_order(world: World) -> None:
-    *burst, pipelining, gone = (sending(world, WATCH) for _ in range(10 * AT_ONCE))
+    *burst, pipelining, gone = (sending(world, WATCH) for _ in range(10 * QUERIES_IN_A_TURN))
     other = sending(world, b"GET /v1/nothing HTTP/1.1\r\nHost: localhost\r\n\r\n")
     pipelining.data_received(OTHER)
     gone.connection_lost(None)
@@ -61,8 +61,8 @@ async def test_the_first_query_for_a_topic_is_parked_and_leaves_nothing_behind(w
 
 async def test_a_query_that_waits_for_its_turn_is_no_idle_connection(world: World) -> None:
     world.role.door.limits = Limits(idle_timeout_s=10.0)
-    burst = [sending(world, WATCH) for _ in range(3 * AT_ONCE)]
-    for each in burst[AT_ONCE:]:
+    burst = [sending(world, WATCH) for _ in range(3 * QUERIES_IN_A_TURN)]
+    for each in burst[QUERIES_IN_A_TURN:]:
         for now in (1.0, 100.0, 200.0):
             each.sweep(now)
         each.transport.close.assert_not_called()
@@ -101,7 +101,7 @@ async def test_a_request_that_is_not_read_because_of_earlier_ones_is_not_late(wo
 
 
 async def test_queries_get_an_answer_when_the_door_closes_before_their_turn(world: World) -> None:
-    burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * AT_ONCE)]
+    burst = [sending(world, b"GET /v1/catalog/nodes?index=999 HTTP/1.1\r\nHost: localhost\r\n\r\n") for _ in range(2 * QUERIES_IN_A_TURN)]
     for each in burst:
         assert not each.finish()
         assert statuses(each) == [503]
