@@ -6,7 +6,6 @@
 ``results``         the results of the writes on one stream
 ``backlog``         stops reading a stream whose answers or requests wait
 ``reports``         when each Watch stream is told how fresh the server is
-``wakes``           lets only a few Watch streams send in each turn of the event loop
 ``key_line``        lets barriers and discovery pass thousands of subscriptions of keys
 ``questions``       one service or node for a single read, without a subscription
 ``older_watchers``  serves agents that do not notice a log that was put back

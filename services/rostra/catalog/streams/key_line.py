@@ -7,44 +7,31 @@ loop. So barriers and discovery pass them, on their own stream and on all others
 from __future__ import annotations
 
 import asyncio
-from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.rpc.time_slices import TimeSlice, TurnLimit
 
 MAX_WAITING: Final = 512
 """A stream with a longer line is not read. A hub has fewer in flight."""
 
 
 class KeyLine:
-    """The line of one stream. All lines share ``turn``."""
+    """The line of one stream. All lines share ``turns``, in which each slice is a step."""
 
-    def __init__(self, turn: asyncio.Lock, tasks: StreamTasks) -> None:
-        self._turn = turn
-        self._tasks = tasks
-        self._waiting: deque[Callable[[], None]] = deque()
-        self._moved = asyncio.Event()
-        self._is_running = False
+    def __init__(self, turns: TurnLimit) -> None:
+        self._turns = turns
+        self._waiting: asyncio.Queue[Callable[[], None]] = asyncio.Queue(MAX_WAITING)
 
     async def add(self, subscribe: Callable[[], None]) -> None:
-        """Calls ``subscribe`` later. Waits while the line is full."""
-        while len(self._waiting) >= MAX_WAITING:
-            self._moved.clear()
-            await self._moved.wait()
-        self._waiting.append(subscribe)
-        if not self._is_running:
-            self._is_running = True
-            self._tasks.start(self._run(), "catalog: subscriptions of keys")
+        """Calls ``subscribe`` now or later, also if the stream has ended by then. Waits while the line is full."""
+        await self._waiting.put(subscribe)
+        self._turns.run(self._run_slice)
 
-    async def _run(self) -> None:
-        while self._waiting:
-            async with self._turn:
-                time_slice = TimeSlice()
-                await time_slice.next()
-                self._waiting.popleft()()
-                while self._waiting and not time_slice.is_over():
-                    self._waiting.popleft()()
-            self._moved.set()
-        self._is_running = False
+    def _run_slice(self) -> None:
+        time_slice = TimeSlice()
+        while not self._waiting.empty():
+            self._waiting.get_nowait()()
+            if time_slice.is_over():
+                self._turns.run(self._run_slice)
+                return

@@ -29,7 +29,6 @@ from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Listener, Reports
 from rostra.catalog.streams.results import StreamResults, StreamWrite
-from rostra.catalog.streams.wakes import Wakes
 from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed, WatchState
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
 from rostra.common.access.levels import Level, Resource
@@ -51,7 +50,7 @@ from rostra.common.rpc.rated_methods import admit_write
 from rostra.common.rpc.request_lists import count_lists, is_long_write
 from rostra.common.rpc.status import detail_from_error
 from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.common.rpc.time_slices import TimeSlice, TurnLimit, begin_request
 from rostra.common.telemetry.clock_check import clock_for_clients_ms
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.common.tracing.traces import bounded
@@ -67,6 +66,8 @@ MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
 FRAGMENT_BYTES: Final = 512 * 1024
 MAX_ANSWER_BYTES: Final = 2 * 1024 * 1024
 """Most bytes of answers to questions that wait on one stream. Further questions become subscriptions, which wait without a copy."""
+WAKES_IN_A_TURN: Final = 16
+"""Streams whose senders are woken in one turn. One change may concern thousands, and Raft shares the loop and gRPC's queue with them."""
 CONFIRM_S: Final = 0.8
 """How long the opening of a stream waits for the leader. The client waits a second for the Hello."""
 
@@ -96,8 +97,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._watches: set[_Watch] = set()
         self._watches_by_id: dict[int, _Watch] = {}
         self._was_fresh = False
-        self._wakes = Wakes()
-        self._key_turn = asyncio.Lock()
+        self._wakes = TurnLimit(WAKES_IN_A_TURN)
+        self._key_turns = TurnLimit(1)
         self.reports = Reports()
         self.newcomers = Newcomers()
 
@@ -118,7 +119,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         for watch in self._watches:
             if watch.barriers:
                 watch.listener.report(self._contact())
-                self._wakes.hurry(watch.changed)
+                self._wakes.hurry(watch.changed.set)
 
     def end_watches(self, error: RostraError) -> None:
         """Ends every Watch stream."""
@@ -240,7 +241,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if watch is None:
             return False
         watch.session.tell_progress(index)
-        self._wakes.hurry(watch.changed)
+        self._wakes.hurry(watch.changed.set)
         return True
 
     async def _start_write_later(self, write: catalog_stream_pb2.Write, pending: StreamWrite, stream_tasks: StreamTasks) -> None:
@@ -325,7 +326,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             watch.end(Resync("the log was put back"))
 
     async def _take_watch_requests(self, requests: Any, watch: _Watch, stream_tasks: StreamTasks) -> None:
-        line = KeyLine(self._key_turn, stream_tasks)
+        line = KeyLine(self._key_turns)
         try:
             async for request, is_in_batch in _one_by_one(requests):
                 match request.WhichOneof("content"):
@@ -347,7 +348,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                         self.reports.pace(watch.listener, request.pace.longest_ms, self._contact)
                     case _:
                         pass  # content of a newer version
-                self._wakes.hurry(watch.changed)
+                self._wakes.hurry(watch.changed.set)
                 watch.backlog.add_answer(request.ByteSize())  # a refusal may keep all of its request
                 if watch.backlog.is_full:
                     watch.changed.set()
@@ -359,7 +360,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         if request.subscription in watch.coming:
             watch.coming.discard(request.subscription)
             self._subscribe(watch, request, stream_tasks)
-            self._wakes.hurry(watch.changed)
+            self._wakes.hurry(watch.changed.set)
 
     def _subscribe(self, watch: _Watch, request: catalog_stream_pb2.Subscribe, stream_tasks: StreamTasks) -> None:
         secret = bounded_secret(request.token or TOKEN.get() or ANONYMOUS_SECRET)
@@ -471,7 +472,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                 self.tell_contact()
         finally:
             watch.barriers -= 1
-            self._wakes.hurry(watch.changed)
+            self._wakes.hurry(watch.changed.set)
 
     def _elsewhere(self, method: RemoteMethod, opening: Any, requests: Any) -> AsyncGenerator[Any, None]:
         return self._datacenters.forward_stream(method, opening.hello.datacenter, opening, requests)
@@ -500,7 +501,7 @@ class _Watch:
     """One Watch stream. ``cluster_id`` is the one that the watcher was told. ``place`` is the last one that it has; None if it named none.
     ``doubts`` counts the views of such a watcher that were compared with the leader's state."""
 
-    def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: Wakes, token_watches: TokenWatches) -> None:
+    def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
         self.hello = opening.hello
         self.has_prompt_barriers = opening.prompt_barriers
         self.cluster_id = ""
@@ -508,9 +509,10 @@ class _Watch:
         self.doubts = 0
         self.changed = asyncio.Event()
         self.backlog = Backlog()
-        self.session = WatchState(partial(wakes.wake, self.changed), prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
+        wake = partial(_wake, wakes, self.changed)
+        self.session = WatchState(wake, prompt_barriers=opening.prompt_barriers, receipts=opening.receipts)
         self.listener = Listener(self.session.tell_contact)
-        self.tokens = StreamTokens(token_watches, partial(wakes.wake, self.changed))
+        self.tokens = StreamTokens(token_watches, wake)
         self.barriers = 0
         self.done = False
         self.error: RostraError | None = None
@@ -523,6 +525,7 @@ class _Watch:
         """Ends the stream, with an error if one is given."""
         if not self.done:
             self.done, self.error = True, error
+        self.coming.clear()
         self.changed.set()
 
     def take_tokens(self, request: catalog_stream_pb2.WatchTokens) -> None:
@@ -584,6 +587,11 @@ class _WatchToken(Struct, frozen=True):
 
     topics: dict[int, Topic]
     stop: Callable[[], None]
+
+
+def _wake(wakes: TurnLimit, sender: asyncio.Event) -> None:
+    if not sender.is_set():
+        wakes.run(sender.set)
 
 
 async def _opening(requests: Any) -> Any:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -226,10 +227,30 @@ async def test_large_snapshots_arrive_through_the_window_and_what_the_server_kee
     assert publications.size - publisher.TOPIC_BYTES == publications.open(NODES).size > before, "the keys are not copied"
 
 
+@contextmanager
+def others_have_their_turns(world: World) -> Iterator[None]:
+    """Makes the subscriptions of keys wait in their line until the block ends."""
+    turns = world.role.stream_servicer._key_turns
+    turns.left = 0
+    yield
+    turns._renew()
+
+
+async def test_a_stream_that_ends_while_its_keys_wait_in_line_leaves_no_subscription(leader: World) -> None:
+    keys, servicer = [Subscribe(number, key_topic(b"%d" % number), 0, "") for number in (1, 2)], leader.role.stream_servicer
+    before = leader.role.driver.publications.size
+    with others_have_their_turns(leader):
+        async with CatalogStreamClient(leader.channel, IDENTITY, "test").watch() as stream:
+            await stream.send(*keys)
+            await until(lambda: servicer._key_turns._waiting)
+        await until(lambda: not servicer.watch_count)
+    assert leader.role.driver.publications.size == before
+
+
 async def test_a_barrier_and_discovery_pass_a_batch_of_keys_at_the_server(leader: World) -> None:
     keys = [Subscribe(number, key_topic(b"%d" % number), 0, "") for number in range(1, 51)]
     async with CatalogStreamClient(leader.channel, IDENTITY, "test").watch() as stream:
-        async with leader.role.stream_servicer._key_turn:  # as while other streams have their turns
+        with others_have_their_turns(leader):
             await stream.send(*keys, Unsubscribe(1), Subscribe(99, WEB, 0, ""), BarrierRequest(1, Consistency.DEFAULT, 60.0))
             while not isinstance(event := await stream.receive(), BarrierAnswer):
                 assert not isinstance(event, SnapshotPart) or event.subscription == 99

@@ -1,4 +1,4 @@
-"""How often streams get reports, and how many streams send in one turn."""
+"""How often streams get reports."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import pytest
 
 from rostra.catalog.streams import reports as module
 from rostra.catalog.streams.reports import MOST_ENTRIES, RESTING_RATE, Listener, Reports
-from rostra.catalog.streams.wakes import IN_A_TURN, Wakes
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.messages import Pace
 from rostra.common.role_clients.streams import BidiStream
@@ -94,14 +93,3 @@ async def test_an_agent_of_version_0_2_gets_every_report_beside_resting_ones(wor
                 heard.append(await older.read())
     assert {(message.WhichOneof("content"), message.contact.next_within_ms) for message in heard} == {("contact", 0)}
     assert rare[-1].next_within_ms == 9000
-
-
-async def test_only_a_few_streams_wake_in_a_turn_but_one_with_a_request_does_not_wait() -> None:
-    wakes, senders = Wakes(), [asyncio.Event() for _ in range(10 * IN_A_TURN)]
-    for sender in senders:
-        wakes.wake(sender)
-    wakes.hurry(senders[-1])
-    for turn in range(1, 10):
-        assert [sender.is_set() for sender in senders] == [True] * turn * IN_A_TURN + [False] * ((10 - turn) * IN_A_TURN - 1) + [True]
-        await asyncio.sleep(0)
-    assert all(sender.is_set() for sender in senders)
