@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import itertools
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Iterator
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -20,6 +20,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History
 from rostra.common.model.secret import bounded_secret
 from rostra.common.role_clients.token_messages import FIRST_NUMBER, TokenState, TokenStates, WatchTokens, read_grants
+from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.errors import Busy, RostraError
 from rostra.views.barriers import Barrier
 
@@ -152,7 +153,10 @@ class TokenWatch:
         if token is None or is_fresh or not token.is_known:
             token = self._begin(secret)
             try:
-                await self._in_time(self._ask(token, is_fresh), patience_s, self._hold_s if holds else patience_s)
+                async with timeout_in_steps(self._timeout_steps(patience_s, self._hold_s if holds else patience_s)):
+                    await self._ask(token, is_fresh)
+            except TimeoutError:
+                raise self._driver.no_leader_error() from None
             finally:
                 self._end(token)
         if token.shared is None:
@@ -276,27 +280,14 @@ class TokenWatch:
             if token.error is None and not token.is_known:
                 self._remove(token)
 
-    async def _in_time(self, work: Awaitable[None], patience_s: float, longest_s: float) -> None:
-        loop = asyncio.get_running_loop()
-        end = loop.time() + longest_s
-        timer: asyncio.TimerHandle
-
-        def look() -> None:
-            nonlocal timer
-            if loop.time() < end and self._expects_server(loop.time()):
-                timer = loop.call_later(min(patience_s, end - loop.time()), look)
-            else:
-                limit.reschedule(loop.time())
-
-        self._expects_server(loop.time())
-        timer = loop.call_later(patience_s, look)
-        try:
-            async with asyncio.timeout(None) as limit:
-                await work
-        except TimeoutError:
-            raise self._driver.no_leader_error() from None
-        finally:
-            timer.cancel()
+    def _timeout_steps(self, step_s: float, longest_s: float) -> Iterator[float]:
+        """One step, and more while a server is expected."""
+        clock = asyncio.get_running_loop().time
+        deadline = clock() + longest_s
+        self._expects_server(clock())  # notes since when the server is missing
+        yield step_s
+        while (now := clock()) < deadline and self._expects_server(now):
+            yield min(step_s, deadline - now)
 
     def _expects_server(self, now: float) -> bool:
         """Whether there is a server, or this process may only be starting or moving to another one."""

@@ -24,6 +24,7 @@
 ``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its answer
 ``pages``               lists that are larger than a message
 ``deadlines``           many deadlines with one timer
+``timeouts``            a timeout that can be extended each time it is due
 ``back_off``            the delay before the next attempt
 ``first_answer``        one request to several servers, for reads that must not wait for one that hangs
 ``hold_time``           how long a request waits for a leader
