@@ -27,7 +27,7 @@ import contextlib
 import math
 import os
 import random
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -43,6 +43,7 @@ from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
 from rostra.common.rpc.caller import CLIENT, TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry.refusals import Refusals
 from rostra.common.tracing.steps import NO_STEP, STEP
@@ -386,27 +387,16 @@ class Hub:
 
     def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
         """The time limit of a read whose caller has set none."""
-        return self._in_line(deadline) if any(topic.kind in KEYS_AND_SESSIONS for topic in topics) else asyncio.timeout_at(deadline)
+        is_in_line = any(topic.kind in KEYS_AND_SESSIONS for topic in topics)
+        return timeout_in_steps(self._steps_in_line(deadline)) if is_in_line else asyncio.timeout_at(deadline)
 
-    @contextlib.asynccontextmanager
-    async def _in_line(self, deadline: float) -> AsyncIterator[None]:
-        """Ends the block at the deadline, but not while the read may wait for its turn in a line of subscriptions that moves."""
-        loop = asyncio.get_running_loop()
-        timer: asyncio.TimerHandle
-
-        def look(passed: int) -> None:
-            nonlocal timer
-            if self._subscriptions.keys_passed > passed and loop.time() < deadline + MAX_IN_LINE_S:
-                timer = loop.call_later(self._hold_s, look, self._subscriptions.keys_passed)
-            else:
-                limit.reschedule(loop.time())
-
-        async with asyncio.timeout(None) as limit:
-            timer = loop.call_at(deadline, look, self._subscriptions.keys_passed)
-            try:
-                yield
-            finally:
-                timer.cancel()
+    def _steps_in_line(self, deadline: float) -> Iterator[float]:
+        """The time until the deadline, and more while the read may wait for its turn in a line of subscriptions that moves."""
+        clock, passed = asyncio.get_running_loop().time, self._subscriptions.keys_passed
+        yield deadline - clock()
+        while self._subscriptions.keys_passed > passed and clock() < deadline + MAX_IN_LINE_S:
+            passed = self._subscriptions.keys_passed
+            yield self._hold_s
 
     async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
         """Waits for topics that may lack a write of this process. Returns None if there are none, or if others are missing."""

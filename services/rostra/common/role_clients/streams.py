@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import asynccontextmanager, nullcontext
+from collections.abc import Iterable, Iterator
+from contextlib import nullcontext
+from itertools import repeat
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeVar
 
@@ -14,6 +15,7 @@ from grpc import aio
 
 from rostra.common.rpc.hello import check_hello, describe
 from rostra.common.rpc.status import error_from_rpc, readable
+from rostra.common.rpc.timeouts import timeout_in_steps
 from rostra.errors import RostraError, Unavailable
 from rostra.v1 import common_pb2
 
@@ -54,7 +56,7 @@ class BidiStream(Generic[Request, Response]):
         except aio.UsageError:
             raise Unavailable("the channel to the server was closed") from None
         try:
-            async with _timeout_in_steps(HELLO_TIMEOUT_S, HELLO_STEPS) if self.limits_hello else nullcontext():
+            async with timeout_in_steps(repeat(HELLO_TIMEOUT_S / HELLO_STEPS, HELLO_STEPS)) if self.limits_hello else nullcontext():
                 for message in self._opening:
                     await self.write(message)
                 self._accept(await self.read())
@@ -112,27 +114,6 @@ def _unless_own(error: asyncio.CancelledError) -> BaseException:
     """gRPC also raises this error if only the call was cancelled: by another task that uses it, or because its channel was closed."""
     task = asyncio.current_task()
     return error if task is None or task.cancelling() else Unavailable("the stream was cancelled")
-
-
-@asynccontextmanager
-async def _timeout_in_steps(seconds: float, steps: int) -> AsyncIterator[None]:
-    """As ``asyncio.timeout``, but the time by which a step is late does not count."""
-    loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle
-
-    def step(left: int) -> None:
-        nonlocal timer
-        if left:
-            timer = loop.call_later(seconds / steps, step, left - 1)
-        else:
-            limit.reschedule(loop.time())
-
-    async with asyncio.timeout(None) as limit:
-        timer = loop.call_later(seconds / steps, step, steps - 1)
-        try:
-            yield
-        finally:
-            timer.cancel()
 
 
 def in_groups(messages: Iterable[M]) -> Iterator[list[M]]:
