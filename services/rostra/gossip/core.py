@@ -89,7 +89,6 @@ class Core:
         self.is_finished = False
         self.is_settled = False
         self._envelope = envelope
-        self._rng = rng
         self._output = Output()
         self._exchanges: dict[int, _Exchange] = {}
         self._merges = WorkQueue()

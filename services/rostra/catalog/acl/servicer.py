@@ -6,7 +6,6 @@ Bootstrap and ``ResolveAclToken`` need no right, all else acl:read or acl:write.
 from __future__ import annotations
 
 import asyncio
-import logging
 import time
 import uuid
 from collections.abc import Callable, Sequence
@@ -72,8 +71,6 @@ from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
-
-log = logging.getLogger("rostra.catalog")
 
 BOOTSTRAP_DESCRIPTION: Final = "Bootstrap Token (Global Management)"
 NOT_FOUND: Final = "ACL not found"

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from itertools import compress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import astuple
 
@@ -40,8 +40,6 @@ from rostra.common.model.proxies import checked_proxy
 from rostra.common.model.topics import KEY_KINDS, SERVICES_WITH_INSTANCES, Topic, TopicKind, key_names_topic, prefix_and_separator
 from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2, catalog_stream_pb2, event_pb2, gossip_pb2
-
-V = TypeVar("V")
 
 _STATUS_TO_PROTO = {
     HealthStatus.PASSING: catalog_pb2.HEALTH_STATUS_PASSING,

@@ -73,14 +73,7 @@ class _Context:
 class InProcessChannel(aio.Channel):
     """A channel to the methods of ``handlers``. They are looked up at each call, so roles may be added later."""
 
-    def __init__(
-        self,
-        handlers: Handlers,
-        *,
-        max_message_bytes: int = MAX_MESSAGE_BYTES,
-        max_answer_bytes: int = MAX_ANSWER_BYTES,
-        verify: bool = False,
-    ) -> None:
+    def __init__(self, handlers: Handlers, *, verify: bool = False) -> None:
         self._handlers = handlers
         self._verify = verify
         self._closed = False

@@ -36,8 +36,6 @@ _LAG = Histogram(
 )
 _READY = Gauge("rostra_role_ready", "Whether the role is ready", ["role"])
 _TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
-SHOWN: Final = (RUNTIME,)
-"""The metrics of every process, in addition to those of its roles."""
 
 
 def expose_stats(role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> Callable[[], None]:

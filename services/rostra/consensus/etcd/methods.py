@@ -80,8 +80,3 @@ def transaction(
 ) -> wire_pb2.TxnRequest:
     """Does ``then`` if all conditions hold, else ``otherwise``."""
     return wire_pb2.TxnRequest(compare=conditions, success=then, failure=otherwise)
-
-
-def end_of(prefix: bytes) -> bytes:
-    """The end of the range that has all keys with this prefix. The prefix must not end with the byte 255."""
-    return prefix[:-1] + bytes([prefix[-1] + 1])

@@ -90,7 +90,6 @@ class SerfLayer:
         self._membership = membership
         self._queues = queues
         self._timing = timing
-        self._rng = rng
         self._name = membership.local.name
         self._votes_on_names = votes_on_names
         self._vote: NameVote | None = None

@@ -6,7 +6,7 @@ Durations may be text like "10s". Consul takes only nanoseconds, so that a plain
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -19,8 +19,6 @@ ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS25
 EDDSA: Final = "EdDSA"
 MAX_KEYS: Final = 256
 """Most public keys that one login tries: the given ones, or those of a fetched set that fit the key ID of the token."""
-
-V = TypeVar("V")
 
 
 class JwtSettings(Struct, frozen=True, kw_only=True):
