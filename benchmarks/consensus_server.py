@@ -8,21 +8,24 @@ import asyncio
 import math
 import random
 import signal
+import sys
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import uvloop
 
+sys.path.insert(0, str(Path(__file__).parents[1]))
+
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import MemberEvent, Members
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.consensus.core.timing import scaled_timing
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.v1 import consensus_pb2_grpc, raft_pb2_grpc
+from tests.support.connector import PlainConnector
 
 if TYPE_CHECKING:
     from rostra.consensus.etcd.role import EtcdRole

@@ -45,6 +45,7 @@ from rostra.gossip.wire.versions import OURS
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
+from tests.support.gossip import clear_broadcasts
 from tests.support.waiting import eventually
 
 TARGET = "127.19.0.1"
@@ -63,8 +64,7 @@ def core(members: int, keys: Sequence[bytes] = ()) -> tuple[Core, Envelope]:
     made = Core(CoreConfig("target", Address(bytes((10, 0, 0, 1)), 7946), TAGS, LAN), envelope, random.Random(1), 0.0)
     for number in range(members):
         made.receive_packet(envelope.seal_packet(encode_message(alive(number))), made.config.address, 0.0)
-    for queue in made.broadcast_queues():
-        queue.clear()
+    clear_broadcasts(made)
     made.take()
     return made, envelope
 

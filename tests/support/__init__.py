@@ -7,6 +7,8 @@
 ``ports``          free ports
 ``system``         what Linux knows about a process
 ``consul``         starts a real Consul
+``connector``      channels without TLS, for roles that run without an agent
+``gossip``         empties the queues of a gossip core
 ``install-peers``  a script that installs Consul, Serf and etcd
 
 ``tests/process/harness`` starts rostra's own processes.

@@ -190,7 +190,7 @@ def test_channels_and_ports_are_made_in_one_place_that_knows_of_tls(called: str,
 
 def test_nobody_goes_past_the_connector() -> None:
     """``rostra.common.rpc.channels.connect`` is plaintext: a process asks its connector, which knows the certificates."""
-    bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels.PlainConnector", "rostra.common.rpc.channels"}
+    bare = {"rostra.common.rpc.channels.connect", "rostra.common.rpc.channels"}
     assert [named(path) for path in MODULES if bare & set(imports(path))] == ["services/rostra/agent/tls/connector.py"]
 
 

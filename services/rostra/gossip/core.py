@@ -164,9 +164,6 @@ class Core:
             "queued_push_pulls": len(self._merges),
         }
 
-    def broadcast_queues(self) -> tuple[BroadcastQueue, ...]:
-        return self._node_queue, *self._serf_queues.in_order
-
     # Packets
 
     def receive_packet(self, data: bytes, source: Address, now: float) -> None:

@@ -28,6 +28,7 @@ from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Alive, encode_message
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.gossip.wire.streams import StreamDecoder
+from tests.support.gossip import clear_broadcasts
 
 from .sharing import acquaint
 
@@ -141,8 +142,7 @@ class Simulation:
             cores[0].receive_packet(encode_message(alive_message(node)), node.address, self.now)
         acquaint(cores, self.rng)
         for process in self.processes.values():
-            for queue in process.core.broadcast_queues():
-                queue.clear()
+            clear_broadcasts(process.core)
             process.core.take()
         return names
 

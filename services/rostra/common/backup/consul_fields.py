@@ -96,11 +96,6 @@ def from_consul(kind: type[S], fields: Any) -> S:
     return kind(*values)
 
 
-def own_fields(kind: type[msgspec.Struct]) -> list[str]:
-    """The fields of the type that only rostra stores."""
-    return [field.attribute for field in _fields(kind) if field.is_own]
-
-
 def text(value: Any) -> str:
     """Text of a file; empty for anything else. As in Consul's answers, bytes that are no UTF-8 are replaced."""
     return value.decode(errors="replace") if isinstance(value, bytes) else ""

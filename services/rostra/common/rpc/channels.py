@@ -45,13 +45,6 @@ class Connector(Protocol):
         ...
 
 
-class PlainConnector:
-    """Connects without TLS, for tests and within one machine."""
-
-    def connect(self, target: str) -> aio.Channel:
-        return connect(target)
-
-
 def connect(target: str, credentials: grpc.ChannelCredentials | None = None, name: str = "") -> aio.Channel:
     """As ``Connector.connect``: in plaintext, or with TLS if there are ``credentials``. ``name``: the name that the server's certificate
     must have."""

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.store.record_types import RECORDS
-from rostra.common.backup.consul_fields import NAMES, own_fields
+from rostra.common.backup.consul_fields import NAMES, _fields
 from rostra.common.backup.frames import CONTENT
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import PlacedService
@@ -68,7 +68,7 @@ def test_each_frame_of_the_state_is_in_backups_or_belongs_to_this_log() -> None:
 def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
     """A new field that Consul has too needs a row in ``consul_fields.NAMES``. Otherwise it is lost on the way to and from Consul."""
     kinds = types_in(stored(every_field()))
-    assert {f"{kind.__name__}.{name}" for kind in kinds for name in own_fields(kind)} == {
+    assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_own} == {
         "Token.invitation", "Invitation.for_servers", "Invitation.max_uses", "Invitation.uses",
         "Check.status_since_ns", "CheckDefinition.h2ping_plaintext", "CheckDefinition.success_before_passing",
         "CheckDefinition.failures_before_critical", "CheckDefinition.failures_before_warning", "Session.owns_node", "Policy.origin",

@@ -22,7 +22,7 @@ from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
-from rostra.common.rpc.channels import PlainConnector, connect
+from rostra.common.rpc.channels import connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
@@ -43,6 +43,7 @@ from rostra.v1 import (
 )
 from rostra.views.hub import Hub
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient
 

@@ -11,7 +11,6 @@ import pytest
 
 from rostra.common.model.commands import check_proposal
 from rostra.common.model.identity import Identity
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.hello import make_hello
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.messages import AppendRequest, VoteResponse
@@ -27,6 +26,7 @@ from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2, command_pb2, consensus_pb2, raft_pb2
+from tests.support.connector import PlainConnector
 
 from ..raft.test_driver import last_index, leading
 

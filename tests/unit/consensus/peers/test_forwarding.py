@@ -13,7 +13,7 @@ import pytest
 from grpc import aio
 
 from rostra.common.model.consensus import Committed
-from rostra.common.rpc.channels import PlainConnector, connect
+from rostra.common.rpc.channels import connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
@@ -31,6 +31,7 @@ from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Busy, NotLeader, Unavailable, UnknownOutcome
 from rostra.v1 import common_pb2, consensus_pb2, consensus_pb2_grpc
+from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 
 from ..helpers import Cluster

@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 
 from rostra.common.model.identity import Identity
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
@@ -23,6 +22,7 @@ from rostra.consensus.core.model import Member, PeerId, Suffrage
 from rostra.consensus.peers.peers import AddressBook, Peers
 from rostra.errors import NotLeader, Unavailable, UnknownOutcome
 from rostra.v1 import consensus_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
+from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 
 OWN, PEER = PeerId("me", "s0"), PeerId("a", "s1")

@@ -18,7 +18,6 @@ from rostra.common.model.members import Member as GossipMember
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.gossip import MemberEvent, Members
 from rostra.common.rpc import hello
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.consensus.core.configuration import Configuration
@@ -33,6 +32,7 @@ from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import Conflict
 from rostra.v1 import common_pb2, consensus_pb2_grpc, raft_pb2, raft_pb2_grpc
 from rostra.version import COMMAND_LEVEL
+from tests.support.connector import PlainConnector
 from tests.support.ports import free_port
 from tests.support.waiting import until
 

@@ -11,7 +11,6 @@ import pytest
 
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import AttachStream, ConsensusClient, Entries, SnapshotStart
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.peers.peers import AddressBook, Peers
@@ -23,6 +22,7 @@ from rostra.consensus.storage.snapshots import MemorySnapshots
 from rostra.consensus.storage.storage import MemoryStore
 from rostra.errors import RostraError
 from rostra.v1 import consensus_pb2_grpc
+from tests.support.connector import PlainConnector
 from tests.support.waiting import until
 
 from ..raft.test_driver import last_index, leading

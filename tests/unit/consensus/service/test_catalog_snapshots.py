@@ -16,12 +16,12 @@ from rostra.common.model.catalog import Node, Registration, RestorePart
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.rpc.channels import PlainConnector
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
 from rostra.v1 import consensus_pb2_grpc
+from tests.support.connector import PlainConnector
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
 from tests.unit.catalog.listing_client import ListingClient

@@ -15,7 +15,6 @@ import pytest
 
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.gossip import MemberEvent, Settled
-from rostra.common.rpc.channels import PlainConnector
 from rostra.consensus.core.model import Entry, HardState, Write
 from rostra.consensus.core.timing import DEVELOPMENT_TIMING
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
@@ -23,6 +22,7 @@ from rostra.consensus.storage import check
 from rostra.consensus.storage.check import StoreCheck
 from rostra.consensus.storage.lmdb_store import LOG_FILE, LmdbStore
 from rostra.consensus.storage.storage import StorageDamaged
+from tests.support.connector import PlainConnector
 
 
 @pytest.fixture

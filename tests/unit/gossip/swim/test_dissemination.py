@@ -18,6 +18,7 @@ from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Alive, Dead, Nack, encode_message
 from rostra.gossip.wire.packets import decode_packet
 from rostra.gossip.wire.versions import OURS, Versions
+from tests.support.gossip import clear_broadcasts
 
 PEER = Address(bytes((10, 0, 0, 2)), 7946)
 
@@ -106,8 +107,7 @@ def test_a_member_without_news_does_not_wake_for_gossip_and_tells_the_first_at_o
     now = 10.0
     core = alone(now)
     meet(core, now)
-    for queue in core.broadcast_queues():
-        queue.clear()
+    clear_broadcasts(core)
     core.tick(now + LAN.probe_interval_s)  # begins a probe
     now += LAN.probe_interval_s
     assert core.deadline == pytest.approx(now + LAN.probe_timeout_s)
