@@ -89,7 +89,6 @@ class Core:
         self.is_finished = False
         self.is_settled = False
         self._envelope = envelope
-        self._rng = rng
         self._output = Output()
         self._exchanges: dict[int, _Exchange] = {}
         self._merges = WorkQueue()
@@ -164,9 +163,6 @@ class Core:
             "queued_events": len(queues.events),
             "queued_push_pulls": len(self._merges),
         }
-
-    def broadcast_queues(self) -> tuple[BroadcastQueue, ...]:
-        return self._node_queue, *self._serf_queues.in_order
 
     # Packets
 

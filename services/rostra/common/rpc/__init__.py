@@ -24,10 +24,11 @@
 ``followed_calls``      takes ``x-request-id`` and ``traceparent`` from a call, and puts the ID into its answer
 ``pages``               lists that are larger than a message
 ``deadlines``           many deadlines with one timer
+``timeouts``            a timeout that can be extended each time it is due
 ``back_off``            the delay before the next attempt
 ``first_answer``        one request to several servers, for reads that must not wait for one that hangs
 ``hold_time``           how long a request waits for a leader
 ``stream_tasks``        tasks that run beside the generator of a stream
-``time_slices``         long work that lets other tasks run, and the order of its slices
+``time_slices``         shares out the turns of the event loop: long work in slices, and a limit on short steps
 ``until_first_ends``    runs the tasks of a stream until the first of them ends
 """
