@@ -1,5 +1,5 @@
 """Prints the outcome of each combination of the given values. ROSTRA_FLEET_SEEDS=N runs N seeds of each. ROSTRA_FLEET_WEIGHT=1 runs one
-hub for each agent; by default a large fleet has 400 hubs, each of which costs the servers as much as its share of the agents."""
+hub for each agent; by default a large fleet has 200 hubs, each of which costs the servers as much as its share of the agents."""
 
 from __future__ import annotations
 
@@ -22,13 +22,14 @@ def main() -> None:
     parser.add_argument("--fault", nargs="+", choices=FAULTS, default=FAULTS)
     parser.add_argument("--victim", nargs="+", choices=["follower", "leader"], default=["follower", "leader"])
     parser.add_argument("--slowness", nargs="+", type=int, default=[1, 2, 3])
+    parser.add_argument("--move-cost", nargs="+", type=float, default=[1.0])
     chosen = parser.parse_args()
-    print(f"{'scenario':32}", *COLUMNS, sep="  ")
-    for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, seeds()):
+    print(f"{'scenario':36}", *COLUMNS, sep="  ")
+    for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, chosen.move_cost, seeds()):
         scenario = Scenario(*values)
         if scenario.fault not in ("start", "majority") or scenario.victim == chosen.victim[0]:
             cells = (f"{value:{len(title)}{form}}" for (title, form), value in zip(COLUMNS.items(), astuple(simulate(scenario)), strict=True))
-            print(f"{scenario!s:32}", *cells, sep="  ", flush=True)
+            print(f"{scenario!s:36}", *cells, sep="  ", flush=True)
 
 
 if __name__ == "__main__":

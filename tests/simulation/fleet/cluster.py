@@ -29,10 +29,12 @@ def now() -> float:
 
 @dataclass(eq=False)
 class Cluster:
-    """``weight`` is the number of agents that a hub stands for. ``changed`` has the index of the last change of each name."""
+    """``weight`` is the number of agents that a hub stands for, and ``move_cost`` is that of ``Scenario``.
+    ``changed`` has the index of the last change of each name."""
 
     rng: random.Random
     weight: float
+    move_cost: float
     nodes: list[RaftNode] = field(default_factory=list)
     term: int = 1
     index: int = 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import logging
 import math
 import os
@@ -40,7 +41,7 @@ except ImportError:
 
 FAULTS: Final = ("kill", "hang", "stall3", "stall8", "cut", "start", "majority")
 """The first five hit one server. ``start``: all agents start at once. ``majority``: the leader and a follower are dead for a while."""
-MOST_HUBS: Final = 400
+MOST_HUBS: Final = 200
 """A larger fleet has fewer hubs than agents, unless ``ROSTRA_FLEET_WEIGHT`` says for how many agents a hub stands."""
 RARE_READ_S: Final = 120.0
 RARE_WRITE_S: Final = 300.0
@@ -55,16 +56,18 @@ LOOK_S: Final = 0.1
 
 @dataclass(frozen=True)
 class Scenario:
-    """``slowness``: each piece of work takes a server this many times as long as measured."""
+    """``slowness``: each piece of work takes a server this many times as long as measured. ``move_cost`` is a further factor for
+    connections and openings, as for agents with more views. At 4.5, an agent that moves takes 15 ms."""
 
     agents: int
     fault: str
     victim: str = "follower"
     slowness: int = 1
+    move_cost: float = 1.0
     seed: int = 0
 
     def __str__(self) -> str:
-        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-seed{self.seed}"
+        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}"
 
 
 @dataclass(frozen=True)
@@ -95,10 +98,12 @@ def simulate(scenario: Scenario) -> Outcome:
     weight = os.environ.get("ROSTRA_FLEET_WEIGHT")
     hubs = math.ceil(scenario.agents / float(weight)) if weight else min(scenario.agents, MOST_HUBS)
     logging.disable(logging.WARNING)
+    gc.disable()  # it would walk all hubs again and again
     try:
         with mock.patch.object(reports, "RESTING_RATE", Fraction(reports.RESTING_RATE * hubs, scenario.agents)):
             return virtual_time.run(_Fleet(scenario, hubs).run())
     finally:
+        gc.enable()
         logging.disable(logging.NOTSET)
 
 
@@ -177,7 +182,7 @@ class _Fleet:
         self.failed: set[str] = set()
         self.victims: list[Server] = []
         self.left_well = 0
-        self._cluster = Cluster(random.Random(self.rng.random()), scenario.agents / hubs)
+        self._cluster = Cluster(random.Random(self.rng.random()), scenario.agents / hubs, scenario.move_cost)
         self._group = asyncio.TaskGroup()
         self._requests: list[tuple[str, float, float, bool]] = []
         self._changed_at = 0.0

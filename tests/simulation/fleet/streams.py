@@ -63,11 +63,11 @@ class Channel:
         call = Call(self, is_watch)
         if not self.is_connected and self._attempt is None:
             self._attempt = asyncio.get_running_loop().call_later(REFUSAL_S if self.server.is_dead else CONNECT_S, self.reset)
-            self.server.threads.add(HANDSHAKE_S, partial(self._connected, self._attempt))
+            self.server.threads.add(HANDSHAKE_S * self.server.move_cost, partial(self._connected, self._attempt))
         return call
 
     def _connected(self, attempt: asyncio.TimerHandle) -> None:
-        self.server.queue.add(CONNECTION_S)
+        self.server.queue.add(CONNECTION_S * self.server.move_cost)
         attempt.cancel()
         if attempt is self._attempt:
             self.is_connected, self._attempt = True, None
@@ -109,7 +109,8 @@ class Call:
 
     def flush(self) -> None:
         for message in self._unsent:
-            self.server.queue.add(ARRIVAL_S if message.HasField("hello") else MESSAGE_S, partial(self.server.take, self, message))
+            cost_s = ARRIVAL_S * self.server.move_cost if message.HasField("hello") else MESSAGE_S
+            self.server.queue.add(cost_s, partial(self.server.take, self, message))
         self._unsent.clear()
 
     def deliver(self, message: Any) -> None:
@@ -131,6 +132,7 @@ class Server(RaftNode):
         self.channels: list[Channel] = []
         self.is_dead = False
         self.openings = 0
+        self.move_cost = cluster.move_cost
         self._tasks = tasks
         self._hello = make_hello(Identity(address, address, "dc1"), "catalog", CLUSTER_ID, access=AccessMode.OFF)
         self._boot()
@@ -215,7 +217,7 @@ class Server(RaftNode):
             self.openings += 1
             call.watch_id = message.watch_id
             if not call.is_watch:
-                self.queue.add(HELLO_S, partial(call.deliver, pb.WriteResponse(hello=self._hello)))
+                self.queue.add(HELLO_S * self.move_cost, partial(call.deliver, pb.WriteResponse(hello=self._hello)))
             elif message.may_wait:
                 call.entering = self._tasks.create_task(self._enter(call, message))
             else:
@@ -246,7 +248,7 @@ class Server(RaftNode):
         call.place = opening.place.index
         relation = pb.PLACE_RELATION_AHEAD if call.place > self.applied else pb.PLACE_RELATION_SAME
         hello = pb.WatchResponse(hello=self._hello, relation=relation, batches=True, watches_tokens=True)
-        self.queue.add(HELLO_S, partial(call.deliver, hello))
+        self.queue.add(HELLO_S * self.move_cost, partial(call.deliver, hello))
         self._watches[call.watch_id] = call
         self._reports.add(call.listener, self.contact())
         self._tell(call, cost_s=0.0)  # measured with the Hello
@@ -254,7 +256,7 @@ class Server(RaftNode):
     def _take_requests(self, call: Call, requests: list[pb.WatchRequest]) -> None:
         answers = [self._subscribe(call, each.subscribe) for each in requests if each.HasField("subscribe")]
         if answers:
-            self._tell(call, *answers, cost_s=MESSAGE_S if call.has_views else VIEWS_S - MESSAGE_S)
+            self._tell(call, *answers, cost_s=MESSAGE_S if call.has_views else VIEWS_S * self.move_cost - MESSAGE_S)
             if not call.has_views:
                 call.has_views = True
                 self.queue.add(0.0, partial(call.channel.on_views, call))
