@@ -28,7 +28,9 @@ def main() -> None:
     for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, chosen.move_cost, seeds()):
         scenario = Scenario(*values)
         if scenario.fault not in ("start", "majority") or scenario.victim == chosen.victim[0]:
-            cells = (f"{value:{len(title)}{form}}" for (title, form), value in zip(COLUMNS.items(), astuple(simulate(scenario)), strict=True))
+            cells = (
+                f"{value:{len(title)}{form}}" for (title, form), value in zip(COLUMNS.items(), astuple(simulate(scenario)), strict=True)
+            )
             print(f"{scenario!s:36}", *cells, sep="  ", flush=True)
 
 

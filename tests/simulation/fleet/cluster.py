@@ -90,7 +90,7 @@ class RaftNode:
                 if now() >= self._campaign_at:
                     self._follow(None, self.term)
                     self._wait_for_leader()
-                    self._broadcast(lambda peer, began=now(): peer._vote(self, began))
+                    self._broadcast(partial(RaftNode._vote, candidate=self, began=now()))
             elif now() - self._heard_at > TIMING.lease_timeout_s:
                 self._follow(None, self.term)
                 self._wait_for_leader()

@@ -199,6 +199,7 @@ class _Fleet:
         self._requests.append((kind, began, now() - began, has_failed))
 
     async def run(self) -> Outcome:
+        virtual_time.never_stand_still()
         errors: list[dict[str, Any]] = []  # a callback that raises would only be logged
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: errors.append(context))
         async with self._group:
@@ -232,7 +233,9 @@ class _Fleet:
     async def _observe(self) -> Outcome:
         scenario, weight = self.scenario, self._cluster.weight
         leader, follower, _ = self.servers
-        self.victims = {"start": [], "majority": [leader, follower]}.get(scenario.fault, [leader if scenario.victim == "leader" else follower])
+        self.victims = {"start": [], "majority": [leader, follower]}.get(
+            scenario.fault, [leader if scenario.victim == "leader" else follower]
+        )
         if scenario.fault == "majority":
             await self._lose_majority()
         elif self.victims:
@@ -285,7 +288,7 @@ class _Fleet:
             case "cut":  # the agents still reach it, so gossip keeps it
                 victim.is_cut_off = True
                 self._changed = [agent for agent in self._agents if agent.home is not None and agent.home.server is victim]
-                while not (leaders := [each for each in self.servers if each.leader is each and each.is_well]):
+                while not (leaders := [each for each in self.servers if each.leader is each and each.is_well]):  # noqa: ASYNC110
                     await asyncio.sleep(LOOK_S)
                 self._changed_at = now()
                 leaders[0].commit(*(agent.name for agent in self._changed))
