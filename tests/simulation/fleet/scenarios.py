@@ -27,17 +27,13 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.errors import RostraError
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.hub import Hub
 from rostra.views.upstreams import Upstream
 from tests.support import virtual_time
 
 from .cluster import Cluster, now
 from .streams import KEEPALIVE_S, Call, Channel, Server
-
-try:
-    from rostra.views.activity import IS_BACKGROUND
-except ImportError:
-    from rostra.views.attention import IS_BACKGROUND
 
 FAULTS: Final = ("kill", "hang", "stall3", "stall8", "cut", "start", "majority")
 """The first five hit one server. ``start``: all agents start at once. ``majority``: the leader and a follower are dead for a while."""
