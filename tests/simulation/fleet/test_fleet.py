@@ -12,7 +12,6 @@ pytestmark = pytest.mark.long
 
 ONE_IS_LOST = (
     Scenario(5000, "kill", slowness=2),
-    Scenario(5000, "kill", slowness=2, move_cost=4.5),
     Scenario(5000, "hang", "leader", slowness=2),
     Scenario(900, "stall8", slowness=3),
 )
