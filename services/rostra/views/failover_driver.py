@@ -83,7 +83,7 @@ class FailoverDriver:
         try:
             while self._crash is None:
                 self._due.clear()
-                timer = loop.call_at(self._step(loop.time()), self.wake)
+                timer = loop.call_at(self._step(loop.time()) + 0.001, self.wake)  # a timer may be early by the clock's resolution
                 try:
                     await self._due.wait()
                 finally:

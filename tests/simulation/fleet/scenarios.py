@@ -195,7 +195,6 @@ class _Fleet:
         self._requests.append((kind, began, now() - began, has_failed))
 
     async def run(self) -> Outcome:
-        virtual_time.never_stand_still()
         errors: list[dict[str, Any]] = []  # a callback that raises would only be logged
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: errors.append(context))
         async with self._group:

@@ -16,7 +16,7 @@ from msgspec.structs import asdict
 
 from rostra.catalog.streams.newcomers import Newcomers
 from rostra.catalog.streams.reports import Listener, Reports
-from rostra.catalog.streams.wakes import IN_A_TURN
+from rostra.catalog.streams.servicer import WAKES_IN_A_TURN
 from rostra.common.access.modes import AccessMode
 from rostra.common.model.consistency import Contact
 from rostra.common.model.identity import Identity
@@ -189,14 +189,14 @@ class Server(RaftNode):
             self._reports.report_due(self.contact(), now())
 
     def report_soon(self, call: Call, contact: Contact) -> None:
-        """As with ``Wakes``, a few reports are sent in each turn, and other work passes the rest."""
+        """As in the servicer, a few reports are sent in each turn, and other work passes the rest."""
         self._due[call] = contact
         if not self._is_reporting:
             self._is_reporting = True
             self.queue.add(0.0, self._report_some)
 
     def _report_some(self) -> None:
-        for call in list(self._due)[: max(1, round(IN_A_TURN / self.cluster.weight))]:
+        for call in list(self._due)[: max(1, round(WAKES_IN_A_TURN / self.cluster.weight))]:
             self._tell(call)
         self._is_reporting = bool(self._due)
         if self._due:
