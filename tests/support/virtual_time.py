@@ -27,6 +27,7 @@ TURNS: Final = 10
 class _Selector(selectors.SelectSelector):
     now = START_S
     turn_s = 0.0
+    least_turn_s = 0.0
 
     def select(self, timeout: float | None = None) -> list[Any]:
         ready = super().select(0)
@@ -34,7 +35,7 @@ class _Selector(selectors.SelectSelector):
             self.now += self.turn_s
         elif not ready:
             assert timeout is not None, "the test waits for something that never comes"
-            self.now += max(timeout, 0.0)
+            self.now += max(timeout, self.least_turn_s)
         return ready
 
 
@@ -63,6 +64,14 @@ def in_virtual_time(test: Callable[..., Coroutine[Any, Any, None]]) -> Callable[
         run(test(**fixtures))
 
     return wrapped
+
+
+def never_stand_still() -> None:
+    """Lets each turn of the running virtual loop take a nanosecond at least. Otherwise a timer that fires a rounding error too early, and
+    is set again for the same time, fires for ever."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, VirtualLoop)
+    loop._virtual.least_turn_s = 1e-9
 
 
 @contextmanager

@@ -24,7 +24,7 @@ from rostra.views.limits import HubLimits
 from rostra.views.near_leader import NearLeader
 from rostra.views.rebalance import Rebalance
 
-MAX_BACKOFF: Final = 4
+MAX_BACKOFF: Final = 8
 """The timeouts double with each further round, up to this factor. A request then still reaches the next server within the hold time."""
 
 
@@ -69,7 +69,7 @@ class Failover:
         self.server = ""
         self.attempts: dict[str, Attempt] = {}
         self.reason = Reason.ENDED
-        self.is_lost = self.is_exhausted = False
+        self.is_lost = self.is_exhausted = self._is_racing = False
         self.heard_at = math.inf
         self._limits = limits
         self._rng = rng
@@ -102,8 +102,7 @@ class Failover:
         self._drop(address, now)
         self._pause_until = now + self._retry.next_delay_s()
         if address == self.server:
-            self.server, self.reason, self.is_lost, self._doubted_at = "", Reason.ENDED, False, now
-            self._round_ended_at = -math.inf
+            self.server, self.reason, self.is_lost, self._round_ended_at = "", Reason.ENDED, False, -math.inf
 
     def served(self) -> None:
         """Takes note that the stream of ``server`` works."""
@@ -115,19 +114,21 @@ class Failover:
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
-        timeout_s = self._limits.timeout_s * (1 if demand.waits and not demand.is_idle else 2) * self._backoff()
+        is_urgent = demand.waits and not demand.is_idle
+        timeout_s = self._limits.timeout_s * (1 if is_urgent else 2) * self._backoff()
         # A server announces rare reports if it has many idle hubs. They all lose it at once, and must not all come to the next at once.
-        spread_s = self._lot * self._report.next_within_ms / 2000 if demand.is_idle and not demand.waits else 0.0
+        spread_s = self._lot * self._report.next_within_ms / 1000 if demand.is_idle and not demand.waits else 0.0
         lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
         doubt_at, reason = self._doubt(demand, timeout_s, spread_s)
-        if now < doubt_at and (self.server or not self.attempts):
+        self._is_racing = now >= doubt_at
+        if not self._is_racing:
             self._stay(now, addresses, population, demand)
             next_at = doubt_at
         else:
-            self.reason, self._doubted_at = reason, now if self.server else self._doubted_at
-            next_at = self._race(now, addresses, timeout_s + spread_s)
+            self.reason, self._doubted_at = reason, now
+            next_at = self._race(now, addresses, timeout_s if is_urgent else self._limits.idle_report_s, timeout_s + spread_s)
         self.is_exhausted |= all(address == self.server for address in addresses)
         return min(next_at, lost_at) if now < lost_at else next_at
 
@@ -136,7 +137,7 @@ class Failover:
 
     def _backoff(self) -> int:
         """The first round does not count: most servers that fail are dead, not overloaded."""
-        return min(1 << max(0, self._rounds - 1), MAX_BACKOFF)
+        return min(1 << min(self._rounds, 8), MAX_BACKOFF)
 
     def _report_due(self, demand: Demand) -> float:
         announced = self.heard_at + max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
@@ -145,12 +146,12 @@ class Failover:
     def _doubt(self, demand: Demand, timeout_s: float, spread_s: float) -> tuple[float, Reason]:
         """When the server is in doubt, unless it speaks before, and why."""
         if not self.server:
-            return self._doubted_at + spread_s, self.reason
+            return self._pause_until + 2 * spread_s if not self._is_racing else -math.inf, self.reason
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         return min(
             (silent_at + timeout_s, Reason.SILENT),
             (self._behind_at + timeout_s + spread_s, Reason.BEHIND),
-            (max(demand.oldest_at, self._moved_at) + self._limits.max_lag_s * self._backoff(), Reason.LATE),
+            (max(demand.oldest_at, self._moved_at) + 2 * self._limits.max_lag_s * self._backoff(), Reason.LATE),
         )
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
@@ -169,7 +170,8 @@ class Failover:
 
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Nothing is in doubt. Only a move by choice may be attempted."""
-        self.attempts = {address: each for address, each in self.attempts.items() if address == self._chosen}
+        if self.attempts.keys() - {self._chosen}:  # the server was slow, not dead
+            self.attempts, self._rounds = {}, self._rounds + 1
         if not self.server or self._behind_at < math.inf:
             return
         self._tried.clear()
@@ -194,23 +196,23 @@ class Failover:
             return self._near_leader.choose_server(leader, addresses, self.server, population, now)
         return newcomer
 
-    def _race(self, now: float, addresses: Sequence[str], wait_s: float) -> float:
-        """There is no server, or it is in doubt. ``wait_s`` is the time after which an attempt gets another beside it, and the pause after
-        a round in which servers answered. Returns the time of the next step."""
+    def _race(self, now: float, addresses: Sequence[str], beside_s: float, pause_s: float) -> float:
+        """There is no server, or it is in doubt. After ``beside_s``, an attempt gets another beside it. ``pause_s`` follows a round in
+        which servers answered. Returns the time of the next step."""
         if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
             self._rounds += bool(self.server)
             self._move(winner, now)
             return now
-        pending = (self.attempts[address].began_at for address in self._pending())
-        if now < (wait_until := max(self._pause_until, max(self._round_ended_at, *pending, -math.inf) + wait_s)):
+        pending = (self.attempts[address].began_at + beside_s for address in self._pending())
+        if now < (wait_until := max(self._pause_until, self._round_ended_at + pause_s, *pending)):
             return wait_until
         self._used_at = {address: self._used_at.get(address) or -self._rng.random() for address in addresses}
         untried = [each for each in addresses if each != self.server and each not in self.attempts and each not in self._tried]
         if untried:
             address = min(untried, key=self._used_at.__getitem__)
             self.attempts[address], self._used_at[address] = Attempt(now), now
-            return now + wait_s
-        next_at = now if self._tried or self.attempts.keys() - self._pending() else now + wait_s
+            return now + beside_s
+        next_at = now if self._tried or self.attempts.keys() - self._pending() else now + pause_s
         self._end_round(now)
         return next_at
 

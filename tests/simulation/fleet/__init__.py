@@ -4,4 +4,5 @@
 ``cluster``     the servers as Raft sees them: heartbeats, elections, barriers and writes
 ``streams``     connections, and the Watch and Write streams of a server
 ``scenarios``   the agents, their load, the faults, and what is measured
+``rules``       switches off one rule of failover
 """

@@ -7,6 +7,7 @@ import argparse
 import itertools
 from dataclasses import astuple
 
+from .rules import WITHOUT
 from .scenarios import FAULTS, Scenario, seeds, simulate
 
 COLUMNS = {
@@ -23,15 +24,16 @@ def main() -> None:
     parser.add_argument("--victim", nargs="+", choices=["follower", "leader"], default=["follower", "leader"])
     parser.add_argument("--slowness", nargs="+", type=int, default=[1, 2, 3])
     parser.add_argument("--move-cost", nargs="+", type=float, default=[1.0])
+    parser.add_argument("--without", nargs="+", choices=WITHOUT, default=[""], help="switches off this rule")
     chosen = parser.parse_args()
-    print(f"{'scenario':36}", *COLUMNS, sep="  ")
-    for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, chosen.move_cost, seeds()):
+    print(f"{'scenario':56}", *COLUMNS, sep="  ")
+    for values in itertools.product(chosen.agents, chosen.fault, chosen.victim, chosen.slowness, chosen.move_cost, seeds(), chosen.without):
         scenario = Scenario(*values)
         if scenario.fault not in ("start", "majority") or scenario.victim == chosen.victim[0]:
             cells = (
                 f"{value:{len(title)}{form}}" for (title, form), value in zip(COLUMNS.items(), astuple(simulate(scenario)), strict=True)
             )
-            print(f"{scenario!s:36}", *cells, sep="  ", flush=True)
+            print(f"{scenario!s:56}", *cells, sep="  ", flush=True)
 
 
 if __name__ == "__main__":

@@ -146,7 +146,7 @@ class RaftNode:
             self._send(candidate, partial(candidate._win, began))
 
     def _win(self, began: float) -> None:
-        if self.leader is None and now() - began < TIMING.election_timeout_s:
+        if self.leader is None and now() - began < TIMING.election_timeout_s and self.term == self.cluster.term:  # one winner in a term
             self.cluster.term += 1
             self._hear()
             self._apply(self.cluster.index)

@@ -33,6 +33,7 @@ from rostra.views.upstreams import Upstream
 from tests.support import virtual_time
 
 from .cluster import Cluster, now
+from .rules import WITHOUT
 from .streams import KEEPALIVE_S, Call, Channel, Server
 
 FAULTS: Final = ("kill", "hang", "stall3", "stall8", "cut", "start", "majority")
@@ -61,9 +62,10 @@ class Scenario:
     slowness: int = 1
     move_cost: float = 1.0
     seed: int = 0
+    without: str = ""
 
     def __str__(self) -> str:
-        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}"
+        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}" + (f"-no-{self.without}" if self.without else "")
 
 
 @dataclass(frozen=True)
@@ -96,7 +98,8 @@ def simulate(scenario: Scenario) -> Outcome:
     logging.disable(logging.WARNING)
     gc.disable()  # it would walk all hubs again and again
     try:
-        with mock.patch.object(reports, "RESTING_RATE", Fraction(reports.RESTING_RATE * hubs, scenario.agents)):
+        rule = WITHOUT[scenario.without] if scenario.without else contextlib.nullcontext()
+        with mock.patch.object(reports, "RESTING_RATE", Fraction(reports.RESTING_RATE * hubs, scenario.agents)), rule:
             return virtual_time.run(_Fleet(scenario, hubs).run())
     finally:
         gc.enable()
@@ -195,6 +198,7 @@ class _Fleet:
         self._requests.append((kind, began, now() - began, has_failed))
 
     async def run(self) -> Outcome:
+        virtual_time.never_stand_still()
         errors: list[dict[str, Any]] = []  # a callback that raises would only be logged
         asyncio.get_running_loop().set_exception_handler(lambda loop, context: errors.append(context))
         async with self._group:
