@@ -24,8 +24,8 @@ from rostra.views.limits import HubLimits
 from rostra.views.near_leader import NearLeader
 from rostra.views.rebalance import Rebalance
 
-MAX_BACKOFF: Final = 8
-"""The timeouts double with each further round, up to this factor. A request then still reaches the next server within the hold time."""
+MAX_BACKOFF: Final = 4
+"""The timeout doubles with each doubt, up to this factor. A request then still reaches two other servers within the hold time."""
 
 
 class Reason(enum.IntEnum):
@@ -52,6 +52,11 @@ class Demand(Struct, frozen=True):
     oldest_at: float = math.inf
     may_choose: bool = True
 
+    @property
+    def is_urgent(self) -> bool:
+        """Whether a request waits, not only the agent's own work."""
+        return self.waits and not self.is_idle
+
 
 class Attempt(Struct):
     """``applied_index`` is None until the server has reported."""
@@ -69,7 +74,7 @@ class Failover:
         self.server = ""
         self.attempts: dict[str, Attempt] = {}
         self.reason = Reason.ENDED
-        self.is_lost = self.is_exhausted = self._is_racing = False
+        self.is_lost = self.is_exhausted = False
         self.heard_at = math.inf
         self._limits = limits
         self._rng = rng
@@ -80,7 +85,7 @@ class Failover:
         self._report = Contact()
         self._moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
         self._behind_at = math.inf
-        self._rounds = 0
+        self._backoff = 1
         self._tried: set[str] = set()
         self._used_at: dict[str, float] = {}
         self._chosen = ""
@@ -114,50 +119,48 @@ class Failover:
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
-        is_urgent = demand.waits and not demand.is_idle
-        timeout_s = self._limits.timeout_s * (1 if is_urgent else 2) * self._backoff()
-        # A server announces rare reports if it has many idle hubs. They all lose it at once, and must not all come to the next at once.
-        spread_s = self._lot * self._report.next_within_ms / 1000 if demand.is_idle and not demand.waits else 0.0
         lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
-        doubt_at, reason = self._doubt(demand, timeout_s, spread_s)
-        self._is_racing = now >= doubt_at
-        if not self._is_racing:
+        next_at, reason = self._doubt(demand) if self.server else (now, self.reason)
+        if now < next_at:
             self._stay(now, addresses, population, demand)
-            next_at = doubt_at
         else:
             self.reason, self._doubted_at = reason, now
-            next_at = self._race(now, addresses, timeout_s if is_urgent else self._limits.idle_report_s, timeout_s + spread_s)
+            next_at = self._race(now, addresses, demand)
         self.is_exhausted |= all(address == self.server for address in addresses)
         return min(next_at, lost_at) if now < lost_at else next_at
 
     def _is_fresh(self, report: Contact) -> bool:
         return report.known_leader and report.last_contact_ms <= 1000 * self._limits.max_lag_s
 
-    def _backoff(self) -> int:
-        """The first round does not count: most servers that fail are dead, not overloaded."""
-        return min(1 << min(self._rounds, 8), MAX_BACKOFF)
+    def _timeout_s(self, demand: Demand) -> float:
+        return self._limits.timeout_s * (1 if demand.is_urgent else 2)
+
+    def _spread_s(self, demand: Demand) -> float:
+        """A server announces rare reports if it has many idle hubs. They lose it together, but must not come to the next one together."""
+        return self._lot * self._report.next_within_ms / 1000 if demand.is_idle and not demand.waits else 0.0
+
+    def _back_off(self) -> None:
+        self._backoff = min(2 * self._backoff, MAX_BACKOFF)
 
     def _report_due(self, demand: Demand) -> float:
         announced = self.heard_at + max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
-    def _doubt(self, demand: Demand, timeout_s: float, spread_s: float) -> tuple[float, Reason]:
-        """When the server is in doubt, unless it speaks before, and why."""
-        if not self.server:
-            return self._pause_until + 2 * spread_s if not self._is_racing else -math.inf, self.reason
+    def _doubt(self, demand: Demand) -> tuple[float, Reason]:
+        """When the server is in doubt, unless it recovers before, and why. Late is what even an election does not explain."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         return min(
-            (silent_at + timeout_s, Reason.SILENT),
-            (self._behind_at + timeout_s + spread_s, Reason.BEHIND),
-            (max(demand.oldest_at, self._moved_at) + 2 * self._limits.max_lag_s * self._backoff(), Reason.LATE),
+            (silent_at + self._timeout_s(demand) * self._backoff, Reason.SILENT),
+            (self._behind_at + self._timeout_s(demand) + self._spread_s(demand), Reason.BEHIND),
+            (max(demand.oldest_at, self._moved_at) + 2 * self._limits.max_lag_s, Reason.LATE),
         )
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
         """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""
         for address, attempt in tuple(self.attempts.items()):
-            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.max_lag_s * self._backoff()):
+            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.max_lag_s * self._backoff):
                 self._drop(address, now)
         if self.is_lost and self._limits.gives_up:
             self.failed(self.server, now)
@@ -171,13 +174,14 @@ class Failover:
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Nothing is in doubt. Only a move by choice may be attempted."""
         if self.attempts.keys() - {self._chosen}:  # the server was slow, not dead
-            self.attempts, self._rounds = {}, self._rounds + 1
-        if not self.server or self._behind_at < math.inf:
+            self.attempts = {}
+            self._back_off()
+        if self._behind_at < math.inf:
             return
         self._tried.clear()
         self.is_exhausted, self._round_ended_at = False, -math.inf
         if now > self._doubted_at + MAX_BACKOFF * self._limits.max_lag_s:
-            self._rounds = 0
+            self._backoff = 1
         attempt = self.attempts.get(self._chosen)
         if attempt is None:
             self._chosen = self._choose(now, addresses, population) if demand.may_choose else ""
@@ -196,25 +200,31 @@ class Failover:
             return self._near_leader.choose_server(leader, addresses, self.server, population, now)
         return newcomer
 
-    def _race(self, now: float, addresses: Sequence[str], beside_s: float, pause_s: float) -> float:
-        """There is no server, or it is in doubt. After ``beside_s``, an attempt gets another beside it. ``pause_s`` follows a round in
-        which servers answered. Returns the time of the next step."""
+    def _race(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
+        """There is no server, or it is in doubt. Returns the time of the next step."""
         if winner := next((address for address, attempt in self.attempts.items() if attempt.is_fresh), ""):
-            self._rounds += bool(self.server)
+            if self.server:
+                self._back_off()
             self._move(winner, now)
             return now
-        pending = (self.attempts[address].began_at + beside_s for address in self._pending())
-        if now < (wait_until := max(self._pause_until, self._round_ended_at + pause_s, *pending)):
-            return wait_until
+        if now < (next_at := self._next_attempt_at(demand)):
+            return next_at
         self._used_at = {address: self._used_at.get(address) or -self._rng.random() for address in addresses}
         untried = [each for each in addresses if each != self.server and each not in self.attempts and each not in self._tried]
         if untried:
             address = min(untried, key=self._used_at.__getitem__)
             self.attempts[address], self._used_at[address] = Attempt(now), now
-            return now + beside_s
-        next_at = now if self._tried or self.attempts.keys() - self._pending() else now + pause_s
+            return self._next_attempt_at(demand)
+        has_news = bool(self._tried or self.attempts.keys() - self._pending())
         self._end_round(now)
-        return next_at
+        return now if has_news else now + self._timeout_s(demand)
+
+    def _next_attempt_at(self, demand: Demand) -> float:
+        """After a failure, after a round in which no server was fresh, and beside an attempt that has no answer yet."""
+        timeout_s, spread_s = self._timeout_s(demand) * self._backoff, self._spread_s(demand)
+        beside_s = timeout_s if demand.is_urgent else self._limits.idle_report_s
+        beside = (self.attempts[address].began_at + beside_s for address in self._pending())
+        return max(self._pause_until + 2 * spread_s, self._round_ended_at + timeout_s + spread_s, *beside)
 
     def _pending(self) -> list[str]:
         return [address for address, attempt in self.attempts.items() if attempt.applied_index is None]
@@ -230,7 +240,8 @@ class Failover:
         self._tried.clear()
         self.is_exhausted = True
         if answers:
-            self._rounds, self._round_ended_at = self._rounds + 1, now
+            self._round_ended_at = now
+            self._back_off()
 
     def _move(self, address: str, now: float) -> None:
         if self.server and self.reason is not Reason.CHOICE:

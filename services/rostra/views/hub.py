@@ -454,7 +454,7 @@ class Hub:
         began = loop.time()
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
-        def patience_s() -> float:
+        def left_s() -> float:
             """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
             is_served, is_kept = self.upstream and not self._subscriptions.history.awaited, self._recall(name) is not None
             if not driver.failover.is_exhausted or (is_served and not is_kept):
@@ -462,23 +462,14 @@ class Hub:
             longest_s = RECALL_S[not is_served] if is_kept else FIRST_SNAPSHOT_S
             return min(end, min(began, driver.lost_at or began) + longest_s) - loop.time()
 
-        timer: asyncio.TimerHandle
+        def steps_s() -> Iterator[float]:
+            while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:
+                yield step_s + 0.001
 
-        def look() -> None:
-            nonlocal timer
-            if (left_s := patience_s()) > 0:
-                timer = loop.call_later(min(left_s, self._limits.timeout_s / 2), look)
-            else:
-                limit.reschedule(loop.time())
-
-        if patience_s() > 0:
-            timer = loop.call_later(min(end - began, self._limits.timeout_s), look)
-            try:
-                with Pins() as pins, contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(None) as limit:
-                        return await self._ask(name, None, pins) or self.peek((name,))
-            finally:
-                timer.cancel()
+        if left_s() > 0:
+            with Pins() as pins, contextlib.suppress(TimeoutError):
+                async with timeout_in_steps(steps_s()):
+                    return await self._ask(name, None, pins) or self.peek((name,))
         reading = self._recall(name) if driver.failover.is_exhausted else None
         if reading is None:
             raise NotReady("no catalog has answered yet")

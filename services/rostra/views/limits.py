@@ -14,7 +14,7 @@ class HubLimits(Struct, frozen=True):
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
     max_lag_s: float = 2.0
-    """How long a server may be without contact with the leader, may take for a barrier or a write, or may owe a report."""
+    """How long a server may be without contact with the leader, or may owe a report. A barrier or a write may take twice as long."""
 
     gives_up: bool = False
     """Whether a timer ends silent streams. For those that are forwarded to another datacenter: a new one may get another server there."""

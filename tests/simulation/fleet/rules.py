@@ -8,7 +8,7 @@ from rostra.catalog.streams.newcomers import Newcomers
 from rostra.views import failover
 from rostra.views.failover import Failover
 
-_enter, _race, _doubt = Newcomers.enter, Failover._race, Failover._doubt
+_enter, _race, _next_attempt_at = Newcomers.enter, Failover._race, Failover._next_attempt_at
 
 
 async def _at_once(self, *, is_idle):
@@ -21,11 +21,16 @@ def _break_before_make(self, now, *others):
     return _race(self, now, *others)
 
 
+def _soon_beside(self, demand):
+    """A second attempt follows after the timeout, also if no request waits."""
+    return _next_attempt_at(self, failover.Demand(waits=True) if self._pending() else demand)
+
+
 WITHOUT = {
     "line": mock.patch.object(Newcomers, "enter", _at_once),
     "idle-last": mock.patch.object(Newcomers, "enter", lambda self, is_idle: _enter(self, is_idle=False)),
     "make-before-break": mock.patch.object(Failover, "_race", _break_before_make),
     "backoff": mock.patch.object(failover, "MAX_BACKOFF", 1),
-    "spread": mock.patch.object(Failover, "_doubt", lambda self, demand, timeout_s, spread_s: _doubt(self, demand, timeout_s, 0.0)),
-    "one-attempt": mock.patch.object(Failover, "_race", lambda self, now, addresses, _, pause_s: _race(self, now, addresses, 1.0, pause_s)),
+    "spread": mock.patch.object(Failover, "_spread_s", lambda self, demand: 0.0),
+    "one-attempt": mock.patch.object(Failover, "_next_attempt_at", _soon_beside),
 }

@@ -65,7 +65,9 @@ class Scenario:
     without: str = ""
 
     def __str__(self) -> str:
-        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}" + (f"-no-{self.without}" if self.without else "")
+        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}" + (
+            f"-no-{self.without}" if self.without else ""
+        )
 
 
 @dataclass(frozen=True)

@@ -144,7 +144,7 @@ async def test_a_write_in_the_background_leaves_the_hub_idle_but_not_with_a_paus
             pause(catalog)
         IS_BACKGROUND.set(True)
         writing = asyncio.create_task(hub.write(Deregistration("n1", service_id="web")))
-        await asyncio.sleep(3.0 if is_paused else 1.0)
+        await asyncio.sleep(4.5 if is_paused else 1.0)
         assert writing.result()
         assert world.serving() is not catalog if is_paused else catalog.paces == [LONGEST_MS]
 
@@ -164,7 +164,7 @@ async def test_an_idle_hub_of_a_busy_server_takes_its_time_to_reconnect_until_it
         assert hub.upstream == ""
         if is_used:
             hub.use()
-        await asyncio.sleep(0.01 if is_used else 5.0)
+        await asyncio.sleep(0.01 if is_used else 20.0)
         assert hub.upstream not in ("", catalog.name)
 
 

@@ -1,0 +1,50 @@
+"""New Watch streams enter one by one, when the event loop has time."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+
+from rostra.catalog.streams import newcomers
+from rostra.catalog.streams.newcomers import LONGEST_GAP_S, STEP_S, Newcomers
+from rostra.errors import Busy
+from tests.support.virtual_time import in_virtual_time, slow_turns
+
+
+async def entered_after_s(line: Newcomers, *, is_idle: bool = False) -> float:
+    clock = asyncio.get_running_loop().time
+    began = clock()
+    await line.enter(is_idle=is_idle)
+    return clock() - began
+
+
+@in_virtual_time
+async def test_a_lone_newcomer_does_not_wait_and_idle_ones_go_last() -> None:
+    line = Newcomers()
+    for _ in range(2):
+        waited_s = await asyncio.gather(*(entered_after_s(line, is_idle=is_idle) for is_idle in (True, True, False, True, False)))
+        assert waited_s == pytest.approx([STEP_S * place for place in (0, 3, 1, 4, 2)])
+        await asyncio.sleep(2 * STEP_S)
+
+
+@in_virtual_time
+async def test_a_busy_server_lets_few_in_but_not_none() -> None:
+    line = Newcomers()
+    with slow_turns(2 * STEP_S):
+        waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(11)))
+    assert 10 * LONGEST_GAP_S <= waited_s[-1] <= 15 * LONGEST_GAP_S
+
+
+@in_virtual_time
+async def test_a_full_line_refuses_and_those_who_give_up_make_room(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(newcomers, "MAX_WAITING", 3)
+    line = Newcomers()
+    _, *waiting = (asyncio.create_task(entered_after_s(line)) for _ in range(4))
+    await asyncio.sleep(0)
+    with pytest.raises(Busy, match="3 agents are waiting"):
+        await line.enter(is_idle=False)
+    for task in waiting:
+        task.cancel()
+    await asyncio.wait(waiting)
+    assert await entered_after_s(line) == pytest.approx(STEP_S)

@@ -1,0 +1,232 @@
+"""The decisions of ``Failover``, on a clock that the test moves. ``tests/simulation/fleet`` shows what they do to a large fleet."""
+
+from __future__ import annotations
+
+import math
+import random
+from collections import Counter
+
+import pytest
+
+from rostra.common.model.consistency import Contact
+from rostra.views.failover import Demand, Failover, Reason
+from rostra.views.limits import HubLimits
+
+FRESH = Contact(known_leader=True, applied_index=10)
+LEADERLESS = Contact(applied_index=10)
+IDLE, ACTIVE = Demand(is_idle=True), Demand()
+TICK_S = 0.01
+
+
+class Agent:
+    """It has a fresh server, ``home``. That reports ``report`` each second, unless it is None."""
+
+    def __init__(self, servers="abc", seed=0, population=0, **limits) -> None:
+        self.failover = Failover(HubLimits(**limits), random.Random(seed))
+        self.servers, self.population = list(servers), population
+        self.now, self.demand, self.report = 100.0, ACTIVE, FRESH
+        self.step()
+        self.home = self.answer(FRESH)
+        self.hear()
+
+    def step(self) -> None:
+        while self.failover.step(self.now, self.servers, self.population, self.demand) <= self.now:
+            pass
+
+    def hear(self) -> None:
+        self.failover.heard_at = self.now
+        self.failover.reported(self.report, self.now)
+        self.step()
+
+    def wait(self, seconds: float, until=lambda: False) -> float:
+        began = self.now
+        while self.now < began + seconds and not until():
+            self.now += TICK_S
+            if self.report and self.failover.server and self.now >= self.failover.heard_at + 1.0:
+                self.hear()
+            self.step()
+        return self.now - began
+
+    def next_attempt_s(self) -> float:
+        """Infinite if none begins within a minute."""
+        before = set(self.failover.attempts)
+        waited_s = self.wait(60.0, lambda: self.failover.attempts.keys() - before)
+        return waited_s if waited_s < 60.0 else math.inf
+
+    def answer(self, report: Contact | None) -> str:
+        """Ends the newest attempt; None: with a failure."""
+        *_, address = self.failover.attempts
+        if report is None:
+            self.failover.failed(address, self.now)
+        else:
+            self.failover.answered(address, report)
+        self.step()
+        return address
+
+    def ask_in_vain(self) -> None:
+        self.report, self.demand = None, Demand(waits=True, asked_at=self.now, oldest_at=self.now)
+
+    def lose(self) -> None:
+        self.failover.failed(self.failover.server, self.now)
+        self.step()
+
+
+def about(seconds: float):
+    return pytest.approx(seconds, abs=3 * TICK_S)
+
+
+def test_a_fresh_server_is_kept() -> None:
+    assert Agent().next_attempt_s() == math.inf
+
+
+def test_a_silent_server_is_kept_until_another_has_answered() -> None:
+    agent = Agent()
+    agent.ask_in_vain()
+    assert agent.next_attempt_s() == about(0.5)
+    assert agent.failover.server == agent.home
+    assert agent.answer(FRESH) == agent.failover.server != agent.home
+    assert (agent.failover.reason, agent.failover.attempts) == (Reason.SILENT, {})
+
+
+def test_without_a_request_a_report_may_be_a_second_late() -> None:
+    agent = Agent()
+    agent.report = None
+    assert agent.next_attempt_s() == about(2.0)
+
+
+def test_a_server_that_speaks_again_is_kept_and_gets_more_time_for_a_while() -> None:
+    agent, waited_s = Agent(), []
+    for pause_s in (0, 0, 0, 9, 0):
+        agent.ask_in_vain()
+        waited_s.append(agent.next_attempt_s())
+        agent.report, agent.demand = FRESH, ACTIVE
+        agent.hear()
+        assert (agent.failover.server, agent.failover.attempts) == (agent.home, {})
+        agent.wait(pause_s)
+    assert waited_s == [about(each) for each in (0.5, 1.0, 2.0, 2.0, 0.5)]
+
+
+@pytest.mark.parametrize(("demand", "beside_s"), [(Demand(waits=True), 0.5), (ACTIVE, 10.0), (Demand(is_idle=True, waits=True), 10.0)])
+def test_no_timer_ends_an_attempt_and_only_a_request_hurries_a_second(demand: Demand, beside_s: float) -> None:
+    agent = Agent()
+    agent.demand = demand
+    agent.lose()
+    assert agent.next_attempt_s() < 0.05
+    assert agent.next_attempt_s() == about(beside_s)
+    agent.wait(60.0)
+    assert sorted(agent.failover.attempts) == agent.servers
+    agent.servers.remove("b")
+    agent.step()
+    assert sorted(agent.failover.attempts) == ["a", "c"], "gossip ends it"
+
+
+def test_streams_to_another_datacenter_are_given_up() -> None:
+    agent = Agent("a", gives_up=True)
+    agent.report = None
+    assert agent.next_attempt_s() == pytest.approx(3.0, abs=0.1)
+    assert agent.wait(60.0, lambda: not agent.failover.attempts) == about(2.0)
+
+
+def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:
+    agent = Agent("a")
+    agent.report = None
+    assert agent.wait(60.0, lambda: agent.failover.is_lost) == about(3.0)
+    assert agent.next_attempt_s() == math.inf
+    agent.report = FRESH
+    agent.hear()
+    assert (agent.failover.server, agent.failover.is_lost) == ("a", False)
+
+
+@pytest.mark.parametrize("report", [LEADERLESS, Contact(known_leader=True, last_contact_ms=2001)])
+def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(report: Contact) -> None:
+    agent = Agent()
+    agent.report = report
+    agent.hear()
+    assert agent.next_attempt_s() == about(1.0)
+    agent.answer(Contact(applied_index=99))
+    assert agent.failover.server == agent.home
+    assert agent.answer(FRESH) == agent.failover.server
+    assert (agent.failover.reason, agent.failover.is_exhausted) == (Reason.BEHIND, False)
+
+
+def test_a_server_that_names_a_hindrance_is_not_fresh() -> None:
+    agent = Agent()
+    agent.report = None
+    assert agent.failover.reported(FRESH, agent.now, is_hindered=True)
+    assert agent.next_attempt_s() == about(1.0)
+    agent.failover.answered(*agent.failover.attempts, FRESH, is_hindered=True)
+    agent.step()
+    assert agent.failover.server == agent.home
+
+
+def test_a_server_that_reports_but_does_not_answer_is_left_in_time() -> None:
+    agent = Agent()
+    agent.demand = Demand(waits=True, oldest_at=agent.now)
+    assert agent.next_attempt_s() == about(4.0)
+    agent.answer(FRESH)
+    assert (agent.failover.reason, agent.next_attempt_s()) == (Reason.LATE, about(4.0))
+
+
+@pytest.mark.parametrize(("indexes", "moves_to"), [((10, 9), None), ((12, 11), 0), ((11, 12), 1)])
+def test_without_a_leader_the_server_that_has_got_furthest_is_used_and_rounds_become_rare(indexes, moves_to) -> None:
+    agent = Agent()
+    agent.report = LEADERLESS
+    agent.next_attempt_s()
+    asked = [agent.answer(Contact(applied_index=index)) for index in indexes]
+    assert agent.failover.server == (agent.home if moves_to is None else asked[moves_to])
+    assert (agent.failover.attempts, agent.failover.is_exhausted) == ({}, True)
+    for pause_s in (2.0, 4.0, 4.0):
+        assert agent.next_attempt_s() == about(pause_s)
+        agent.answer(LEADERLESS)
+        agent.answer(LEADERLESS)
+
+
+def test_the_last_server_is_used_although_it_has_no_leader_and_lags() -> None:
+    agent = Agent()
+    agent.lose()
+    agent.next_attempt_s()
+    last = agent.answer(Contact(applied_index=1))
+    assert (agent.failover.server, agent.failover.is_exhausted) == ("", False)
+    agent.answer(None)
+    agent.wait(0.1)
+    assert (agent.failover.server, agent.failover.is_exhausted) == (last, True)
+
+
+@pytest.mark.parametrize(("demand", "next_within_ms", "longest_s"), [(IDLE, 10_000, 20.0), (IDLE, 0, 0.0), (ACTIVE, 10_000, 0.0)])
+def test_idle_agents_of_a_busy_server_do_not_come_together(demand: Demand, next_within_ms: int, longest_s: float) -> None:
+    waited_s = []
+    for seed in range(20):
+        agent = Agent(seed=seed)
+        agent.demand, agent.report = demand, Contact(known_leader=True, next_within_ms=next_within_ms)
+        agent.hear()
+        agent.lose()
+        waited_s.append(agent.next_attempt_s())
+    assert min(waited_s) <= longest_s / 4 + 0.05
+    assert longest_s * 0.75 <= max(waited_s) <= longest_s + 0.05
+
+
+@pytest.mark.parametrize("servers", ["abc", "abcde"])
+def test_the_agents_of_a_lost_server_go_to_all_others_and_each_tries_them_all(servers: str) -> None:
+    moves = Counter()
+    for seed in range(200):
+        agent, order = Agent(servers, seed), []
+        agent.lose()
+        for _ in servers:
+            agent.wait(1.0, lambda agent=agent: agent.failover.attempts)
+            order.append(agent.answer(None))
+        assert (sorted(order), order[-1]) == (agent.servers, agent.home)
+        moves[agent.home, order[0]] += 1
+    assert len(moves) == len(servers) * (len(servers) - 1)
+
+
+@pytest.mark.parametrize("answer", [FRESH, LEADERLESS, None])
+def test_a_move_to_the_leader_is_made_only_when_that_has_answered(answer: Contact | None) -> None:
+    agent = Agent(population=3)
+    leader = next(each for each in agent.servers if each != agent.home)
+    agent.report = Contact(known_leader=True, leader_address=leader)
+    assert agent.next_attempt_s() <= 11.0
+    agent.wait(30.0)
+    assert (agent.failover.server, list(agent.failover.attempts)) == (agent.home, [leader])
+    agent.answer(answer)
+    assert (agent.failover.server, agent.failover.attempts) == (leader if answer is FRESH else agent.home, {})
+    assert agent.next_attempt_s() >= 20.0
