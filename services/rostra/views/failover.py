@@ -75,7 +75,7 @@ class Failover:
         self.attempts: dict[str, Attempt] = {}
         self.reason = Reason.ENDED
         self.is_lost = self.is_exhausted = False
-        self.heard_at = math.inf
+        self.heard_at = 0.0
         self._limits = limits
         self._rng = rng
         self._lot = rng.random()
@@ -94,7 +94,12 @@ class Failover:
         """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
-        self._behind_at = math.inf if self._is_fresh(report) and not is_hindered else min(self._behind_at, now)
+        if is_hindered or not report.known_leader:
+            self._behind_at = min(self._behind_at, now + 2 * self._limits.timeout_s)
+        elif self._is_fresh(report):
+            self._behind_at = math.inf
+        else:
+            self._behind_at = min(self._behind_at, now - report.last_contact_ms / 1000 + self._limits.election_s)
         return before != (self._behind_at, report.leader_address)
 
     def answered(self, address: str, report: Contact, *, is_hindered: bool = False) -> None:
@@ -116,6 +121,10 @@ class Failover:
     def woke(self, now: float) -> None:
         """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
         self._active_at = now
+
+    def delayed(self, since: float, now: float) -> None:
+        """Takes note that this process could not make a step that was due. That time says nothing about the server."""
+        self.heard_at = min(now, self.heard_at + max(0.0, now - since))
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
@@ -149,12 +158,12 @@ class Failover:
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
     def _doubt(self, demand: Demand) -> tuple[float, Reason]:
-        """When the server is in doubt, unless it recovers before, and why. Late is what even an election does not explain."""
+        """When the server is in doubt, unless it recovers before, and why."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         return min(
             (silent_at + self._timeout_s(demand) * self._backoff, Reason.SILENT),
-            (self._behind_at + self._timeout_s(demand) + self._spread_s(demand), Reason.BEHIND),
-            (max(demand.oldest_at, self._moved_at) + 2 * self._limits.max_lag_s, Reason.LATE),
+            (self._behind_at + self._spread_s(demand), Reason.BEHIND),
+            (max(demand.oldest_at, self._moved_at) + self._limits.election_s, Reason.LATE),
         )
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
@@ -246,8 +255,9 @@ class Failover:
     def _move(self, address: str, now: float) -> None:
         if self.server and self.reason is not Reason.CHOICE:
             self._drop(self.server, now)
-        self.is_exhausted &= not self.attempts[address].is_fresh
+        is_fresh = self.attempts[address].is_fresh
+        self.is_exhausted &= not is_fresh
         self.server, self.attempts, self.is_lost = address, {}, False
         self.heard_at = self._moved_at = now
-        self._behind_at, self._chosen = math.inf, ""
+        self._behind_at, self._chosen = math.inf if is_fresh else now, ""
         self._tried.clear()

@@ -55,6 +55,7 @@ class FailoverDriver:
         self._watcher = watcher
         self._tick_s = limits.timeout_s / 2
         self._due = asyncio.Event()
+        self._due_at = 0.0
         self._connected = asyncio.Event()
         self._tasks: dict[str, asyncio.Task[None]] = {}
         self._ending: set[asyncio.Task[None]] = set()
@@ -65,6 +66,7 @@ class FailoverDriver:
 
     def wake(self) -> None:
         """Asks for a step, because something has happened."""
+        self._due_at = min(self._due_at, asyncio.get_running_loop().time())
         self._due.set()
 
     async def connected(self) -> Connection:
@@ -83,7 +85,9 @@ class FailoverDriver:
         try:
             while self._crash is None:
                 self._due.clear()
-                timer = loop.call_at(self._step(loop.time()) + 0.001, self.wake)  # a timer may be early by the clock's resolution
+                self.failover.delayed(self._due_at, loop.time())
+                self._due_at = self._step(loop.time()) + 0.001  # a timer may be early by the clock's resolution
+                timer = loop.call_at(self._due_at, self._due.set)
                 try:
                     await self._due.wait()
                 finally:

@@ -14,7 +14,10 @@ class HubLimits(Struct, frozen=True):
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
     max_lag_s: float = 2.0
-    """How long a server may be without contact with the leader, or may owe a report. A barrier or a write may take twice as long."""
+    """A server is fresh if it has heard from the leader within this time, and lost if it owes a report for longer."""
+
+    election_s: float = 4.0
+    """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""
 
     gives_up: bool = False
     """Whether a timer ends silent streams. For those that are forwarded to another datacenter: a new one may get another server there."""

@@ -130,11 +130,11 @@ class WatchDriver:
         contact, failover = self._contact, self._failover
         if self.upstream and not contact.next_within_ms:
             return contact
-        if failover.server and not failover.is_lost:
-            age_s = self._loop.time() - self._reported_at if contact.next_within_ms else 0.0
-            return replace(contact, last_contact_ms=contact.last_contact_ms + round(age_s * 1000)) if age_s > REPORT_S else contact
-        unheard_ms = round(max(0.0, self._loop.time() - failover.heard_at) * 1000)
-        return replace(contact, known_leader=False, last_contact_ms=contact.last_contact_ms + unheard_ms)
+        age_s = self._loop.time() - self._reported_at if self.ready else 0.0
+        aged = replace(contact, last_contact_ms=contact.last_contact_ms + round(age_s * 1000))
+        if not failover.server or failover.is_lost:
+            return replace(aged, known_leader=False)
+        return aged if contact.next_within_ms and age_s > REPORT_S else contact
 
     def need(self) -> None:
         """Takes note that a request, or the agent itself, is going to wait for the server."""

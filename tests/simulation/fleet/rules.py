@@ -31,6 +31,6 @@ WITHOUT = {
     "idle-last": mock.patch.object(Newcomers, "enter", lambda self, is_idle: _enter(self, is_idle=False)),
     "make-before-break": mock.patch.object(Failover, "_race", _break_before_make),
     "backoff": mock.patch.object(failover, "MAX_BACKOFF", 1),
-    "spread": mock.patch.object(Failover, "_spread_s", lambda self, demand: 0.0),
+    "spread": mock.patch.object(Failover, "_spread_s", return_value=0.0),
     "one-attempt": mock.patch.object(Failover, "_next_attempt_at", _soon_beside),
 }

@@ -65,9 +65,8 @@ class Scenario:
     without: str = ""
 
     def __str__(self) -> str:
-        return f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}" + (
-            f"-no-{self.without}" if self.without else ""
-        )
+        name = f"{self.agents}-{self.fault}-{self.victim}-x{self.slowness}-m{self.move_cost:g}-seed{self.seed}"
+        return f"{name}-no-{self.without}" if self.without else name
 
 
 @dataclass(frozen=True)

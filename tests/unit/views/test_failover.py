@@ -94,6 +94,14 @@ def test_without_a_request_a_report_may_be_a_second_late() -> None:
     assert agent.next_attempt_s() == about(2.0)
 
 
+def test_the_time_in_which_this_process_did_not_run_is_no_silence() -> None:
+    agent = Agent()
+    agent.report = None
+    agent.now += 60.0
+    agent.failover.delayed(agent.now - 59.5, agent.now)
+    assert agent.next_attempt_s() == about(1.5)
+
+
 def test_a_server_that_speaks_again_is_kept_and_gets_more_time_for_a_while() -> None:
     agent, waited_s = Agent(), []
     for pause_s in (0, 0, 0, 9, 0):
@@ -124,7 +132,8 @@ def test_streams_to_another_datacenter_are_given_up() -> None:
     agent = Agent("a", gives_up=True)
     agent.report = None
     assert agent.next_attempt_s() == pytest.approx(3.0, abs=0.1)
-    assert agent.wait(60.0, lambda: not agent.failover.attempts) == about(2.0)
+    first = agent.failover.attempts["a"]
+    assert agent.wait(60.0, lambda: agent.failover.attempts["a"] is not first) == about(2.0)
 
 
 def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:
@@ -137,12 +146,12 @@ def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:
     assert (agent.failover.server, agent.failover.is_lost) == ("a", False)
 
 
-@pytest.mark.parametrize("report", [LEADERLESS, Contact(known_leader=True, last_contact_ms=2001)])
-def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(report: Contact) -> None:
+@pytest.mark.parametrize(("report", "after_s"), [(LEADERLESS, 1.0), (Contact(known_leader=True, last_contact_ms=2100), 1.9)])
+def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(report: Contact, after_s: float) -> None:
     agent = Agent()
     agent.report = report
     agent.hear()
-    assert agent.next_attempt_s() == about(1.0)
+    assert agent.next_attempt_s() == about(after_s)
     agent.answer(Contact(applied_index=99))
     assert agent.failover.server == agent.home
     assert agent.answer(FRESH) == agent.failover.server

@@ -99,7 +99,7 @@ async def test_views_end_equal_to_the_catalog_and_no_read_goes_behind_an_acknowl
         catalog = await world.add_catalog()
         catalog.knows_at_once = (seed + number) % 3 > 0  # within the process; over a socket nobody asks
     # Four services in three places: one always gives way.
-    hub = await world.add_hub(hold_s=30.0, limits=HubLimits(max_topics=3, max_lag_s=0.05))
+    hub = await world.add_hub(hold_s=30.0, limits=HubLimits(max_topics=3, election_s=0.05))
     run = Run(world, hub, random.Random(seed))
     for _ in range(STEPS):
         await run.step()
