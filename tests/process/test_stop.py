@@ -12,7 +12,7 @@ from tests.support.system import Listener, listeners
 from tests.support.waiting import eventually
 
 from .conftest import Start
-from .harness.deployment import HOST, ROLES, Deployment, six_processes
+from .harness.deployment import HOST, ROLES, TRUSTING, Deployment, six_processes
 
 pytestmark = pytest.mark.process
 
@@ -53,9 +53,10 @@ def test_signals_that_come_when_it_has_stopped_make_no_failure_of_it(start_dev: 
 
 
 def test_ctrl_c_tells_the_others_that_the_node_left(start_dev: Start) -> None:
-    stays, goes = start_dev(node="stays"), start_dev(node="goes")
+    """As in Serf, a node that takes all others for failed leaves without a message."""
+    stays, goes = start_dev(TRUSTING, node="stays"), start_dev(TRUSTING, node="goes")
     stays.cli("join", f"{HOST}:{goes.ports.serf_lan}")
-    eventually(lambda: len(stays.api.get("/v1/agent/members").json()) == 2, 5.0, "both are members")
+    eventually(lambda: _statuses(stays) == _statuses(goes) == {"stays": 1, "goes": 1}, 5.0, "both are members")
     goes.only.send(signal.SIGINT)
     assert goes.only.wait(15.0) == 0
     eventually(lambda: _statuses(stays) == {"stays": 1, "goes": 3}, 3.0, "the other is seen as left")
@@ -67,7 +68,7 @@ def _statuses(agent: Deployment) -> dict[str, int]:
 
 def test_a_second_ctrl_c_ends_it_at_once(start_dev: Start) -> None:
     """The node drains for 5 s when others are there: the second signal does not wait for that."""
-    first, second = start_dev(node="first"), start_dev(node="second")
+    first, second = start_dev(TRUSTING, node="first"), start_dev(TRUSTING, node="second")
     first.cli("join", f"{HOST}:{second.ports.serf_lan}")
     eventually(lambda: len(_statuses(second)) == 2, 5.0, "both are members")
     process = second.only

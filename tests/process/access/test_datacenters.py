@@ -6,7 +6,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..harness.deployment import Deployment
+from ..harness.deployment import TRUSTING, Deployment
 from .guarded import REFUSED, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(120)]
@@ -21,7 +21,7 @@ def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
     def start(name: str) -> Deployment:
         tokens = f'initial_management = "{name}" dns = "{name}"'
         acl = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {tokens} }} }}'
-        return start_dev(f"-datacenter={name}", acl, node=f"node-{name}", token=name)
+        return start_dev(f"-datacenter={name}", acl, TRUSTING, node=f"node-{name}", token=name)
 
     one, two = start("dc1"), start("dc2")
     assert two.api.put("/v1/kv/there", "x").status_code == 200

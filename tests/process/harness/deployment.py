@@ -11,6 +11,7 @@ import httpx
 
 from tests.support.consul import running_consul
 from tests.support.ports import Ports, free_port
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from .http import PLAIN, Api
@@ -23,6 +24,8 @@ HOST: Final = "127.0.0.1"
 START_LIMIT_S: Final = 20.0
 FAST: Final = ("-hcl=performance { raft_multiplier = 1 }",)
 """Elections as quick as a server's may be: nothing else here depends on how long they take."""
+TRUSTING: Final = "-hcl=gossip_lan { suspicion_mult = 600 } gossip_wan { suspicion_mult = 600 }"
+"""For dev agents that join each other. Without it, a member that gets no processor for 0.4 s has failed; with it, after a minute."""
 
 
 class Deployment:
@@ -138,7 +141,8 @@ class Deployment:
 
     def _health(self, name: str, question: str) -> bool:
         """What the process says of itself: ``live`` or ``ready``."""
-        return httpx.get(f"http://{HOST}:{self.metrics_ports[name]}/health/{question}", timeout=1.0, **PLAIN).status_code == httpx.codes.OK
+        url = f"http://{HOST}:{self.metrics_ports[name]}/health/{question}"
+        return httpx.get(url, timeout=stretched(1.0), **PLAIN).status_code == httpx.codes.OK
 
     def assert_running_or_say_why(self) -> None:
         """Ends the wait at once when a process has ended: it will not come back by itself."""
