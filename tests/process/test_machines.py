@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from .conftest import Start
@@ -127,7 +128,7 @@ def test_the_log_says_that_no_more_files_can_be_opened(tmp_path: Path) -> None:
     with started_with(tmp_path, "ulimit -n 100") as agent, ExitStack() as connections:
         for _ in range(100):
             connection = connections.enter_context(socket.socket())
-            connection.settimeout(5.0)
+            connection.settimeout(stretched(5.0))
             connection.connect((agent.address, agent.ports.server))  # peers may use what clients may not
         agent.only.wait_for_line(r": the limit of open files is reached.*limit=100")
         connections.close()

@@ -8,7 +8,6 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-import time
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
@@ -17,6 +16,7 @@ import pytest
 
 from rostra.agent.host import host_facts
 from rostra.common.telemetry.runtime import RUNTIME
+from tests.support.waiting import eventually
 
 if TYPE_CHECKING:
     from .conftest import Gateway, Response, Server
@@ -372,9 +372,7 @@ def test_the_runtime_has_gauges_of_the_same_names(consul: Server) -> None:
         return {name.partition(".runtime.")[2] for name in (each["Name"] for each in gauges) if ".runtime." in name}
 
     ours = {name.removeprefix("runtime.") for name in RUNTIME.described}
-    end = time.monotonic() + 30
-    while not (theirs := names()) and time.monotonic() < end:
-        time.sleep(0.2)  # Consul's gauges are those of the interval before
+    theirs = eventually(names, 30, "Consul has gauges, which are those of the interval before")
     assert theirs - ours == {"free_count", "malloc_count"}
 
 

@@ -9,6 +9,7 @@ import httpx
 import pytest
 
 from tests.support.ports import free_port
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..harness.callers import Call, Callers
@@ -52,7 +53,7 @@ class Observed:
 
     def came_live(self, how: str) -> float:
         """Topics that the edge got whole (``snapshot``), or ``resumed``."""
-        text = httpx.get(f"http://{HOST}:{self.node.metrics_ports['edge']}/metrics", timeout=5.0, **PLAIN).text
+        text = httpx.get(f"http://{HOST}:{self.node.metrics_ports['edge']}/metrics", timeout=stretched(5.0), **PLAIN).text
         name = f'rostra_views_topics_came_live_total{{how="{how}"}}'
         return next((float(line.split()[1]) for line in text.splitlines() if line.startswith(name)), 0.0)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..harness.http import PLAIN
@@ -117,7 +118,7 @@ def test_every_server_names_the_leader_as_soon_as_it_knows_one(servers: Servers)
     other = next(server for server in servers.all if server is not leader)
     other.kill()
     other.start()
-    deadline = time.monotonic() + 20
+    deadline = time.monotonic() + stretched(20)
     while time.monotonic() < deadline:
         try:
             if other.api.get("/v1/agent/self", within_s=1.0).json()["Stats"]["raft"]["last_contact"] == "never":

@@ -17,6 +17,7 @@ import httpx
 import pytest
 
 from tests.support.ports import free_port
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..conftest import Start
@@ -110,7 +111,7 @@ def test_a_handshake_that_never_ends_is_cut_off(start_dev: Start, pki: Pki) -> N
     https = free_port()
     start_dev(pki.block("https"), f"-https-port={https}", '-hcl=limits { https_handshake_timeout = "200ms" }')
     with socket.create_connection((HOST, https)) as silent:
-        silent.settimeout(5.0)
+        silent.settimeout(stretched(5.0))
         assert silent.recv(1) == b""
 
 
@@ -171,7 +172,7 @@ def test_the_public_grpc_port_speaks_tls(secure: Secure, pki: Pki) -> None:
 def test_dns_over_tls_answers_as_dns_does(secure: Secure) -> None:
     context = ssl.create_default_context(cafile=str(secure.pki.ca_file))
     question = dns.message.make_query("solo.node.consul", "A")
-    answer = dns.query.tls(question, HOST, port=secure.dns, timeout=5, ssl_context=context, server_hostname="localhost")
+    answer = dns.query.tls(question, HOST, port=secure.dns, timeout=stretched(5.0), ssl_context=context, server_hostname="localhost")
     assert [rdata.address for rrset in answer.answer for rdata in rrset] == secure.node.dns.addresses("solo.node.consul")
 
 

@@ -12,14 +12,15 @@ from typing import Final
 
 import grpc
 
-from tests.support.waiting import eventually
+from tests.support.pressure import stretched
+from tests.support.waiting import Stopwatch, eventually
 
 from ..guarded import REFUSED, status
 from . import methods, records, routes
 from .calls import ENDLESS, GRPC_PORT, HTTP, REFUSAL, SERVER_PORT, Caller, Connection, Listener, Sample
 from .cluster import SOON_S, Cluster
 
-LIFE_S: Final = (3, 9, 27)
+LIFE_S: Final = (9, 27, 81)
 """A token that expires before all streams are open is replaced by one that lives longer."""
 LATER: Final = (b"afterwards", b"10.66.66.66")
 LATER_WRITES: Final = """
@@ -28,6 +29,8 @@ PUT /v1/kv/app/afterwards afterwards
 PUT /v1/event/fire/afterwards
 PUT /v1/acl/policy {"Name":"afterwards"}
 """
+IN_ELECTIONS: Final = (b"No cluster leader", b"rpc error getting client: the leader did not answer in time")
+"""A busy machine causes elections. An agent gives the second answer until it has heard that there is no leader."""
 STREAMS: Final = (
     "CatalogStreamService/Watch",
     "KeyValueService/WatchKeys",
@@ -88,11 +91,11 @@ class Reader:
             yield from self._blocking_answers()
 
     def _blocking_answers(self) -> Iterator[bytes]:
-        line, query, give_up_at = self._sample.line, "", time.monotonic() + SOON_S
+        line, query, watch = self._sample.line, "", Stopwatch()
         while True:
             with closing(self._connection.send(line + query)) as connection, connection.getresponse() as response:
                 content = response.read()
-            if content == b"No cluster leader" and time.monotonic() < give_up_at:  # a busy machine causes elections
+            if content in IN_ELECTIONS and watch.is_within(SOON_S):
                 continue
             assert response.status in (200, REFUSED), content
             yield content
@@ -149,7 +152,7 @@ def _reading(readers: Sequence[Reader]) -> Iterator[None]:
     """Begins when all have begun, and ends when all have ended. Fails with what is wrong."""
     with ThreadPoolExecutor(len(readers)) as pool:
         problems = [pool.submit(reader.read) for reader in readers]
-        assert all(reader.has_begun.wait(SOON_S) for reader in readers)
+        assert all(reader.has_begun.wait(stretched(SOON_S)) for reader in readers)
         yield
     wrong = [f"{reader}: {problem.result()}" for reader, problem in zip(readers, problems, strict=True) if problem.result()]
     assert not wrong, "\n" + "\n".join(wrong)

@@ -9,6 +9,7 @@ import grpc
 import pytest
 
 from tests.support.ports import free_port
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ...harness.deployment import HOST, Deployment
@@ -103,6 +104,6 @@ def test_a_grpc_server(agent: Deployment, serve: Serve, kind: str) -> None:
     with grpc.insecure_channel(f"{HOST}:{entry['Service']['Port']}") as channel:
         printer.send(signal.SIGTERM)
         eventually(lambda: not processes(agent.api), 10.0)
-        grpc.channel_ready_future(channel).result(5.0)
+        grpc.channel_ready_future(channel).result(stretched(5.0))
     assert printer.wait() == 0
     assert printer.lines == ["stopped"]

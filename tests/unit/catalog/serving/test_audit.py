@@ -268,7 +268,7 @@ async def test_a_full_disk_delays_lines_and_a_full_queue_loses_them(
         file.append(text)
     await until(lambda: caplog.records)
     path.unlink()
-    await until(partial(ends_with, path, b"two\n"))
+    await until(lambda: "has lost lines" in caplog.text)  # only now is there room in the queue
     file.append(b"four\n")
     with contextlib.suppress(asyncio.CancelledError):
         await stop(task)

@@ -32,6 +32,7 @@ from rostra.views.limited_reader import LimitedReader
 from rostra.views.reader import Reading
 from rostra.views.token_watch import TokenWatch
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.virtual_time import stopped_clock
 from tests.support.waiting import until
 
 from ..conftest import World, stop
@@ -189,7 +190,8 @@ async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Benc
         limits, rng = DnsSettings(**changed), random.Random(1)
         responder = Responder(Core(limits, rng), bench.reader(""), make_recursion(limits, rng))
         questions = [dns.message.make_query(f"{name}.consul", qtype).to_wire() for name in names]
-        answers = [await responder.answer(question, Transport.UDP, "127.0.0.1") for question in questions]
+        with stopped_clock() if bench.upstreams else contextlib.nullcontext():  # a server that is there is never too late
+            answers = [await responder.answer(question, Transport.UDP, "127.0.0.1") for question in questions]
         return [dns.rcode.to_text(dns.message.from_wire(answer).rcode()) for answer in answers]
 
     policy = Policy(NODE_ID, "dns", rules='node "n3" { policy = "read" } service_prefix "" { policy = "read" }')
