@@ -10,11 +10,12 @@ from typing import Final
 
 import httpx
 
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..cluster.fleet import AGENTS, Fleet, Node
+from ..cluster.fleet import AGENTS, CALM, Fleet, Node
 from ..harness.deployment import Deployment
-from ..harness.http import Json
+from ..harness.http import PLAIN, Json
 
 ROOT: Final = "secret of the management token"
 RECOVERY: Final = "secret that only agents know"
@@ -57,9 +58,8 @@ class Guarded(Fleet):
     ) -> None:
         file = folder / "acl.hcl"
         file.write_text(settings)
-        super().__init__(
-            folder, form, block=block, servers=servers, datacenter=datacenter, flags=[f"-config-file={file}"], token=ROOT, apart=apart
-        )
+        flags = [f"-config-file={file}", CALM]
+        super().__init__(folder, form, block=block, servers=servers, datacenter=datacenter, flags=flags, token=ROOT, apart=apart)
         self.secrets = {ROOT, RECOVERY, AGENT, DNS, UNKNOWN}
         self._said_before = ""
         for policy in down_policies:
@@ -106,7 +106,7 @@ def status(node: Deployment, secret: str, path: str) -> int:
 def waits(node: Deployment) -> float:
     """How many blocking queries wait at the node."""
     port = node.metrics_ports.get("gateway") or node.metrics_ports["agent"]
-    lines = httpx.get(f"http://127.0.0.1:{port}/metrics", timeout=10.0, trust_env=False).text.split("\n")
+    lines = httpx.get(f"http://127.0.0.1:{port}/metrics", timeout=stretched(10.0), **PLAIN).text.split("\n")
     return next(float(line.split()[1]) for line in lines if line.startswith('rostra_views_queue_depth{queue="waits"}'))
 
 

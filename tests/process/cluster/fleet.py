@@ -32,6 +32,8 @@ QUICK: Final = (
     "-hcl=gossip_lan { suspicion_mult = 3 }",
     '-hcl=gossip_wan { probe_interval = "1s" probe_timeout = "500ms" suspicion_mult = 4 }',
 )
+CALM: Final = "-hcl=performance { raft_multiplier = 3 }"
+"""For a fleet whose tests are not about elections. A busy machine causes fewer of them, and idle agents need half the processor time."""
 START_LIMIT_S: Final = 60.0
 LEAVE_LIMIT_S: Final = 40.0
 
