@@ -2,6 +2,7 @@
 
 ``waiting``        ``eventually`` and ``until``: wait for a condition, never for a time
 ``pressure``       makes time limits longer on a busy machine
+``sizes``          the usual and the full size of a test
 ``virtual_time``   clocks for event loops that take no real time
 ``work``           counts work, where a test would otherwise measure time
 ``ports``          free ports

@@ -18,6 +18,7 @@ from rostra.client.httpx import Transport
 from rostra.testing import Agent
 from tests.support.ports import free_port
 from tests.support.pressure import stretched
+from tests.support.sizes import sized
 from tests.support.waiting import eventually
 
 from ..harness.program import Program, this_rostra
@@ -26,7 +27,7 @@ from ..harness.running import Running
 pytestmark = pytest.mark.process
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "two_services"
-REQUESTS = 10_000
+REQUESTS = sized(3_200, full=10_000)
 CALLERS = 4
 FAULTS = (signal.SIGKILL, signal.SIGTERM, signal.SIGKILL, signal.SIGKILL)
 

@@ -11,10 +11,11 @@ from rostra.gossip.serf.queries import QueryAcked, QueryAnswered, QueryRequest
 from rostra.gossip.swim.suspicion import minimum_timeout_s
 from rostra.gossip.swim.timing import LAN
 from rostra.gossip.wire.serf_messages import JoinIntent, KeyRequest, KeyResponse, LeaveIntent, decode_query_payload, encode_serf
+from tests.support.sizes import sized
 
 from .simulator import Simulation, user_events
 
-SEEDS = (1, 2, 3)
+SEEDS = sized((1, 2), full=(1, 2, 3))
 
 
 @pytest.mark.parametrize("count", [2, 3, 10, 50])
@@ -346,7 +347,7 @@ def test_members_long_gone_are_reaped() -> None:
     assert simulation.all_see("m2", None)
 
 
-@pytest.mark.parametrize("seed", range(100, 106))
+@pytest.mark.parametrize("seed", range(100, sized(103, full=106)))
 def test_after_any_trouble_the_pool_agrees(seed: int) -> None:
     """Crashes, restarts, leaves, pauses, cuts, loss and changes of tags at random, then quiet."""
     simulation = Simulation(seed)

@@ -17,6 +17,7 @@ from rostra.client.pool import CONNECTIONS_MAX
 from rostra.client.serving.presence import Presence
 from rostra.client.serving.registration import Registration
 from rostra.client.stream import registered
+from tests.support.sizes import sized
 
 from .virtual_agent import OUTAGES, WAY_S, Outage, VirtualAgent, VirtualConnection, now, sweep
 
@@ -52,7 +53,7 @@ def later(seconds: float, call: Callable[..., object], *arguments: object) -> No
     asyncio.get_running_loop().call_later(seconds, call, *arguments)
 
 
-@pytest.mark.parametrize(("kind", "count"), [("lock", 1000), ("election", 100)])
+@pytest.mark.parametrize(("kind", "count"), [("lock", sized(250, full=1000)), ("election", 100)])
 def test_no_hand_over_loses_the_lock(connect: Connect, kind: str, count: int) -> None:
     async def hand_over(phase: float) -> bool:
         agent, client = connect()

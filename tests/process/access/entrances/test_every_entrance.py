@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from rostra.v1 import command_pb2
+from tests.support.sizes import sized
 
 from ...cluster.fleet import AGENTS, FORMS
 from ...tls.pki import Pki
@@ -21,7 +22,8 @@ from .sweep import BETWEEN_ROLES, only_reads, sweep, with_rights
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
-SETUPS = [(form, tls) for tls in ("TLS", "no TLS") for form in FORMS]
+SETUPS = [(form, tls) for tls in ("TLS", "no TLS") for form in FORMS][: sized(3, full=4)]
+"""The first three have each form, with TLS, and agents without it."""
 REMOVAL = re.compile("delete|destroy|deregister|remove", re.IGNORECASE)
 
 

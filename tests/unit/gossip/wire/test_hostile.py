@@ -19,6 +19,7 @@ from rostra.gossip.wire.serf_messages import decode_query_payload, decode_serf
 from rostra.gossip.wire.streams import StreamDecoder, decode_stream
 from rostra.gossip.wire.tags import decode_tags
 from rostra.gossip.wire.versions import OURS
+from tests.support.sizes import sized
 
 from ..hostile import Target, mutate
 from ..steps import decode_serf_state
@@ -236,8 +237,8 @@ def decode_with_rows(data: bytes) -> None:
         decode_row(row)
 
 
-PACKETS = 50_000
-STREAMS = 4_000
+PACKETS = sized(25_000, full=50_000)
+STREAMS = sized(2_000, full=4_000)
 
 
 @pytest.mark.long
