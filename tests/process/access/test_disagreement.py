@@ -15,12 +15,13 @@ import httpx
 import pytest
 
 from rostra.v1 import agent_pb2, agent_pb2_grpc, consensus_pb2_grpc, gossip_pb2, gossip_pb2_grpc, keys_pb2, keys_pb2_grpc
+from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet
-from ..deploy.previous import NoHistory, program_of, second_version
+from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.deployment import Deployment, core_and_edge, six_processes
-from ..harness.http import index_of
+from ..harness.http import PLAIN, index_of
 from .guarded import REFUSED, ROOT, UNKNOWN, ask, status, waits
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
@@ -45,7 +46,7 @@ def restart(node: Deployment, *flags: str, names: Sequence[str] = ("agent",)) ->
 
 
 def is_ready(node: Deployment, name: str = "agent") -> bool:
-    return httpx.get(f"http://127.0.0.1:{node.metrics_ports[name]}/health/ready", trust_env=False).status_code == 200
+    return httpx.get(f"http://127.0.0.1:{node.metrics_ports[name]}/health/ready", timeout=stretched(5.0), **PLAIN).status_code == 200
 
 
 def put(node: Deployment, secret: str, key: str = "a") -> httpx.Response:
@@ -71,7 +72,7 @@ def assert_guarded(node: Deployment) -> None:
     eventually(lambda: ask(node, ROOT, "/v1/health/state/any").json(), 30, "the leader has registered the node")
     for path in ("/v1/agent/members", "/v1/catalog/nodes", "/v1/catalog/nodes?stale", "/v1/health/state/any"):
         assert [bool(ask(node, secret, path).json()) for secret in (ROOT, "", ROOT, "")] == [True, False, True, False], path
-    assert KEY in ask(node, ROOT, KEYRING).text
+    eventually(lambda: KEY in ask(node, ROOT, KEYRING).text, 30, "all members name their keys, also one that has just started")
     refused = ask(node, "", KEYRING)
     assert (refused.status_code, refused.text) == (500, "Reading keyring denied by ACLs")
     assert put(node, "").status_code == REFUSED
@@ -273,7 +274,7 @@ def test_the_token_reaches_another_datacenter_from_one_without_access_control(tm
 
 def test_with_servers_of_the_last_version_the_token_still_decides(tmp_path: Path) -> None:
     try:
-        released = program_of(second_version(), tmp_path / "released")
+        released = prepared_version(second_version())
     except NoHistory as error:
         pytest.skip(str(error))
     fleet = Mixed(tmp_path, 165, ON, servers=1, has_audit=False)

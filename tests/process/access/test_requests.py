@@ -18,7 +18,7 @@ from rostra.v1 import acl_pb2, acl_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, QUICK, Fleet
-from ..deploy.previous import NoHistory, program_of, second_version
+from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.deployment import Deployment, dev_agent, durable_agent, six_processes
 from ..harness.program import Program, prepared_rostra, this_rostra
 from .guarded import REFUSED, ask
@@ -31,9 +31,9 @@ DENIED, INVALID = grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARG
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> Program:
+def released() -> Program:
     try:
-        return program_of(second_version(), tmp_path_factory.mktemp("released"))
+        return prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
 

@@ -17,7 +17,7 @@ from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..deploy.previous import NoHistory, program_of, second_version
+from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..etcd.cluster import on_etcd
 from ..harness import etcd
 from ..harness.http import Api
@@ -102,9 +102,9 @@ def pki(tmp_path_factory: pytest.TempPathFactory) -> Pki:
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Program:
+def old() -> Program:
     try:
-        return program_of(second_version(), tmp_path_factory.mktemp("old"))
+        return prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
 

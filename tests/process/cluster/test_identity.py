@@ -44,7 +44,7 @@ class Machines:
         recipe = Recipe(name, address, address, address, self.ports, self.folder / disk, flags, join, server, int(not join))
         node = Node(folder, recipe, recipe.agent())
         if version:
-            node.program = previous.program_of(version, folder / "code")
+            node.program = previous.prepared_version(version)
         self.started.append(node)
         node.start_one("agent")
         return node

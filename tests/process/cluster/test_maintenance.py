@@ -14,7 +14,7 @@ import pytest
 from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
-from ..deploy.previous import NoHistory, program_of, second_version
+from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.program import Program, prepared_rostra
 from ..harness.running import Running
 
@@ -136,7 +136,7 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
 
 def test_an_agent_of_the_last_release_is_named_as_the_obstacle(cluster: Cluster) -> None:
     try:
-        old = program_of(second_version(), cluster.folder / "released")
+        old = prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     host, first = "127.0.34.51", cluster.first

@@ -32,7 +32,7 @@ def build(folder: Path) -> Program:
     roots = []
     for entry in dict.fromkeys(Path(each).resolve() for each in rostra.__path__):
         root = folder / entry.parent.name
-        shutil.copytree(entry, root / "rostra", ignore=shutil.ignore_patterns("__pycache__"), dirs_exist_ok=True)
+        shutil.copytree(entry, root / "rostra", dirs_exist_ok=True)  # with the compiled code, which saves seconds
         roots.append(root)
     proto = next(root for root in roots if (root / "rostra" / "v1").is_dir()) / "rostra/v1"
     services = next(root for root in roots if (root / "rostra" / "version.py").exists()) / "rostra"

@@ -6,13 +6,17 @@ import subprocess
 import sys
 import tarfile
 import tomllib
+from contextlib import suppress
+from dataclasses import replace
 from io import BytesIO
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Final
 
 from ..harness.program import Program
 
 ROOT: Final = Path(__file__).parents[3]
+SHARED: Final = ROOT / ".pytest_cache" / "released"
 SOURCES: Final = ("services", "gateway", "proto")
 START: Final = (
     "import sys; sys.path[:] = [path for path in sys.path if path not in {ours!r}]; from rostra.cli.main import main; sys.exit(main())"
@@ -46,12 +50,32 @@ def _commit(key: str) -> str:
     return name
 
 
+def prepared_version(version: str) -> Program:
+    """As ``program_of``, for 0.2.0 and later, at a fraction of the cost: all tests share the compiled code, and processes are forked."""
+    folder = SHARED / version
+    if not folder.exists():
+        SHARED.mkdir(parents=True, exist_ok=True)
+        with TemporaryDirectory(dir=SHARED) as scratch:
+            _unpack(version, Path(scratch, version))
+            with suppress(OSError):  # another process was quicker
+                Path(scratch, version).rename(folder)
+    return replace(_program_in(folder), is_prepared=True)
+
+
 def program_of(version: str, folder: Path) -> Program:
     """Unpacks the code of ``version`` in ``folder``. It runs on this interpreter, with the libraries installed here."""
+    _unpack(version, folder)
+    return _program_in(folder)
+
+
+def _unpack(version: str, folder: Path) -> None:
     archive = _git("archive", version, *SOURCES)
     assert archive.returncode == 0, archive.stderr.decode()
     with tarfile.open(fileobj=BytesIO(archive.stdout)) as files:
         files.extractall(folder)
+
+
+def _program_in(folder: Path) -> Program:
     ours = [str(ROOT / source) for source in SOURCES]
     path = ":".join(str(folder / source) for source in SOURCES)
     return Program([sys.executable, "-c", START.format(ours=ours)], {"PYTHONPATH": path})

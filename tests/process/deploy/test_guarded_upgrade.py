@@ -23,7 +23,7 @@ from ..harness.names import Resolver
 from ..harness.program import Program, prepared_rostra
 from ..tls.pki import Pki
 from .moving import Server
-from .previous import NoHistory, program_of, second_version
+from .previous import NoHistory, prepared_version, second_version
 from .rolling import FIRST_HOST, SETTLED_S, Rolling, Writers
 
 pytestmark = pytest.mark.process
@@ -36,9 +36,9 @@ NOBODY = {"X-Consul-Token": ""}
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Program:
+def old() -> Program:
     try:
-        return program_of(second_version(), tmp_path_factory.mktemp("old"))
+        return prepared_version(second_version())
     except NoHistory as error:
         pytest.skip(str(error))
 

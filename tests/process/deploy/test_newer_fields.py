@@ -14,7 +14,7 @@ from ..consensus.servers import Server, Servers, started
 from ..consensus.test_versions import roll
 from ..harness.http import index_of
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, program_of, second_version
+from .previous import NoHistory, prepared_version, second_version
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
 
@@ -39,7 +39,7 @@ def author(server: Server, name: str) -> str:
 
 def test_newer_fields_wait_for_the_last_old_server(tmp_path: Path) -> None:
     try:
-        old = program_of(second_version(), tmp_path / "old")
+        old = prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     servers = Servers(tmp_path, 3, first_host=78)

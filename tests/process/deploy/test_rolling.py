@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ..harness.program import prepared_rostra
-from .previous import NoHistory, last_version, program_of
+from .previous import NoHistory, last_version, prepared_version
 from .rolling import Writers, restart_all
 
 pytestmark = pytest.mark.process
@@ -22,7 +22,7 @@ def test_the_last_version_is_replaced_by_this_one_without_a_failed_write(tmp_pat
         version = last_version()
     except NoHistory as error:
         pytest.skip(str(error))
-    old = program_of(version, tmp_path / "old")
+    old = prepared_version(version)
     print(f"from {version}:", old.run(tmp_path, "version").stdout)
     _assert_unharmed(restart_all(tmp_path, old, prepared_rostra()))
 

@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.program import Program, prepared_rostra
-from .previous import NoHistory, last_version, program_of
+from .previous import NoHistory, last_version, prepared_version
 
 pytestmark = pytest.mark.process
 
@@ -46,7 +46,7 @@ def work(fleet: Fleet, client: Node, stage: str) -> None:
 
 def test_there_and_back(tmp_path: Path) -> None:
     try:
-        old, new = program_of(last_version(), tmp_path / "released"), prepared_rostra()
+        old, new = prepared_version(last_version()), prepared_rostra()
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=233)

@@ -16,7 +16,7 @@ from tests.support.waiting import eventually
 
 from ..consensus import servers
 from ..consensus.servers import Server, Servers
-from ..deploy.previous import NoHistory, program_of, second_version
+from ..deploy.previous import NoHistory, prepared_version, second_version
 from ..harness.etcd import NETWORK as ETCD_NETWORK
 from ..harness.etcd import Etcd, Files, started
 from ..harness.http import PLAIN, index_of
@@ -111,7 +111,7 @@ def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_pat
 
 def test_servers_of_the_last_release_and_of_this_version_read_the_snapshots_of_each_other(tmp_path: Path) -> None:
     try:
-        released = program_of(second_version(), tmp_path / "released")
+        released = prepared_version(second_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     rng = random.Random(1)
