@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import shutil
 import signal
 import sys
@@ -58,6 +59,10 @@ SHORT = (
     "process/gossip/test_wan.py", "process/local/test_at_once.py", "process/tls/test_role_doors.py",
 )  # fmt: skip
 """The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
+MARKED = re.compile(r"mark\.(long|interop)|hypothesis")
+"""A file that is not listed has long tests only if its text has this."""
+PATIENCE = 2
+"""The factor for the timeouts of long tests. They only end a hang, and in CI a test can take ten times as long as alone."""
 
 SLOW = (
     "interop/migration/test_there_and_back.py",
@@ -80,12 +85,19 @@ def is_long(path: Path) -> bool:
     return is_listed and not any(path.is_relative_to(TESTS / name) or (TESTS / name).is_relative_to(path) for name in SHORT)
 
 
+def may_have_long_tests(path: Path) -> bool:
+    return is_long(path) or MARKED.search(path.read_text()) is not None
+
+
 def wants_short_set(config: pytest.Config) -> bool:
     return not config.option.file_or_dir and not config.option.markexpr
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """The short set does not import long files: that takes time, and libraries that the README's command does not install."""
+    """The short set does not import long files: that takes time, and libraries that the README's command does not install. The
+    long set does not import short files, which would take each process ten seconds."""
+    if config.option.markexpr == "long" and collection_path.match("test_*.py"):
+        return None if may_have_long_tests(collection_path) else True
     return True if wants_short_set(config) and is_long(collection_path) else None
 
 
@@ -156,8 +168,14 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if item.path in long_files or item.get_closest_marker("interop") or is_hypothesis_test(getattr(item, "obj", None)):
             item.add_marker("long")
+    long_items = [item for item in items if item.get_closest_marker("long")]
+    if lost := [str(path) for path in {item.path for item in long_items} if not may_have_long_tests(path)]:
+        raise pytest.UsageError(f"-m long would miss the long tests of {lost}: give them pytest.mark.long")
+    for item in long_items:
+        own = item.get_closest_marker("timeout")
+        item.add_marker(pytest.mark.timeout(PATIENCE * float(own.args[0] if own else config.getini("timeout"))), append=False)
     if wants_short_set(config):
-        config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("long")])
+        config.hook.pytest_deselected(items=long_items)
         items[:] = [item for item in items if not item.get_closest_marker("long")]
     sort_for_workers(items)
 
