@@ -60,7 +60,7 @@ SHORT = (
 )  # fmt: skip
 """The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
 MARKED = re.compile(r"mark\.(long|interop)|hypothesis")
-"""A file that is not listed has long tests only if its text has this."""
+"""A file that is not in ``LONG`` has long tests only if its text has this."""
 PATIENCE = 2
 """The factor for the timeouts of long tests. They only end a hang, and in CI a test can take ten times as long as alone."""
 
@@ -79,14 +79,17 @@ WAITING_SHARE = 0.8
 """These end before the others, which are shorter."""
 
 
+def is_listed(path: Path) -> bool:
+    return any(path.is_relative_to(TESTS / name) for name in LONG)
+
+
 def is_long(path: Path) -> bool:
     """Whether all tests in a file or folder are long."""
-    is_listed = any(path.is_relative_to(TESTS / name) for name in LONG)
-    return is_listed and not any(path.is_relative_to(TESTS / name) or (TESTS / name).is_relative_to(path) for name in SHORT)
+    return is_listed(path) and not any(path.is_relative_to(TESTS / name) or (TESTS / name).is_relative_to(path) for name in SHORT)
 
 
 def may_have_long_tests(path: Path) -> bool:
-    return is_long(path) or MARKED.search(path.read_text()) is not None
+    return is_listed(path) or MARKED.search(path.read_text()) is not None
 
 
 def wants_short_set(config: pytest.Config) -> bool:
@@ -141,7 +144,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """The tests themselves are never garbage. To look through them again and again takes each process a second."""
+    """The tests themselves are never garbage. To look through them again and again takes each process a second. With
+    Python's own threshold, collections would also take a twentieth of the time of unit tests."""
+    gc.set_threshold(10_000)
     gc.disable()
     try:
         return (yield)
