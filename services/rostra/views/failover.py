@@ -96,7 +96,7 @@ class Failover:
         self._report = report
         if is_hindered or not report.known_leader:
             self._behind_at = min(self._behind_at, now + 2 * self._limits.timeout_s)
-        elif self._is_fresh(report):
+        elif report.last_contact_ms <= 1000 * self._limits.max_lag_s:
             self._behind_at = math.inf
         else:
             self._behind_at = min(self._behind_at, now - report.last_contact_ms / 1000 + self._limits.election_s)
@@ -105,7 +105,8 @@ class Failover:
     def answered(self, address: str, report: Contact, *, is_hindered: bool = False) -> None:
         """Takes the first report of an attempt."""
         attempt = self.attempts[address]
-        attempt.is_fresh, attempt.applied_index = self._is_fresh(report) and not is_hindered, report.applied_index
+        attempt.is_fresh = report.known_leader and not is_hindered and report.last_contact_ms < 1000 * self._limits.election_s
+        attempt.applied_index = report.applied_index
 
     def failed(self, address: str, now: float) -> None:
         """Takes the end of the stream of ``server`` or of an attempt."""
@@ -113,10 +114,6 @@ class Failover:
         self._pause_until = now + self._retry.next_delay_s()
         if address == self.server:
             self.server, self.reason, self.is_lost, self._round_ended_at = "", Reason.ENDED, False, -math.inf
-
-    def served(self) -> None:
-        """Takes note that the stream of ``server`` works."""
-        self._retry.reset()
 
     def woke(self, now: float) -> None:
         """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
@@ -140,9 +137,6 @@ class Failover:
         self.is_exhausted |= all(address == self.server for address in addresses)
         return min(next_at, lost_at) if now < lost_at else next_at
 
-    def _is_fresh(self, report: Contact) -> bool:
-        return report.known_leader and report.last_contact_ms <= 1000 * self._limits.max_lag_s
-
     def _timeout_s(self, demand: Demand) -> float:
         return self._limits.timeout_s * (1 if demand.is_urgent else 2)
 
@@ -161,7 +155,7 @@ class Failover:
         """When the server is in doubt, unless it recovers before, and why."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         return min(
-            (silent_at + self._timeout_s(demand) * self._backoff, Reason.SILENT),
+            (silent_at + self._timeout_s(demand) * self._backoff + self._spread_s(demand), Reason.SILENT),
             (self._behind_at + self._spread_s(demand), Reason.BEHIND),
             (max(demand.oldest_at, self._moved_at) + self._limits.election_s, Reason.LATE),
         )
@@ -187,6 +181,8 @@ class Failover:
             self._back_off()
         if self._behind_at < math.inf:
             return
+        if now > self._doubted_at + REPORT_S:
+            self._retry.reset()
         self._tried.clear()
         self.is_exhausted, self._round_ended_at = False, -math.inf
         if now > self._doubted_at + MAX_BACKOFF * self._limits.max_lag_s:

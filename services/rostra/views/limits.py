@@ -14,9 +14,9 @@ class HubLimits(Struct, frozen=True):
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
     max_lag_s: float = 2.0
-    """A server is fresh if it has heard from the leader within this time, and lost if it owes a report for longer."""
+    """A sound server has heard from the leader within this time. One that owes a report for longer counts as lost."""
 
-    election_s: float = 4.0
+    election_s: float = 4.5
     """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""
 
     gives_up: bool = False

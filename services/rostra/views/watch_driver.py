@@ -366,8 +366,6 @@ class WatchDriver:
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
         if self._failover.reported(contact, self._reported_at, is_hindered=bool(stream.hindrance)):
             self.driver.wake()
-        if self._reported_at - self._opened_at > REPORT_S:
-            self._failover.served()
         if contact.known_leader:
             self.barriers.leader_seen()
             if self.subscriptions.history.awaited:

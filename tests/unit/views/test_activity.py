@@ -72,7 +72,7 @@ async def test_an_idle_hub_stays_through_a_stall_and_leaves_a_server_whose_repor
         pause(catalog)
         await asyncio.sleep(9.5)
         assert (hub.upstream, len(catalog.barriers)) == (catalog.name, barriers)
-        await asyncio.sleep(2.0)
+        await asyncio.sleep(12.0)
         assert world.serving() is not catalog
 
 
@@ -144,7 +144,7 @@ async def test_a_write_in_the_background_leaves_the_hub_idle_but_not_with_a_paus
             pause(catalog)
         IS_BACKGROUND.set(True)
         writing = asyncio.create_task(hub.write(Deregistration("n1", service_id="web")))
-        await asyncio.sleep(4.5 if is_paused else 1.0)
+        await asyncio.sleep(5.0 if is_paused else 1.0)
         assert writing.result()
         assert world.serving() is not catalog if is_paused else catalog.paces == [LONGEST_MS]
 
