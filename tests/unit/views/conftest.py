@@ -1,4 +1,4 @@
-"""A hub against fake catalogs, over a socket and within the process."""
+"""A hub against fake catalogs, over a socket and within the process, and against catalogs of version 0.2."""
 
 from __future__ import annotations
 
@@ -16,30 +16,36 @@ from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.reader import CatalogWriter
 from rostra.views.upstreams import FixedUpstreams, Upstream
+from rostra.views.view import View
 from tests.support.waiting import until
 
 from .fake_catalog import IDENTITY, FakeCatalog, FakeCluster
 
 
-class World:
-    """A cluster, its catalogs, and hubs that live on them."""
+async def subscribed(hub: Hub, topic: Topic) -> View:
+    """Returns the view of a topic that is subscribed. A first read of a service or node would only be a question."""
+    return (await hub.wait([topic], lambda _: True, timeout_s=60.0)).views[0]
 
-    def __init__(self, transport: str) -> None:
+
+class World:
+    """A cluster, its catalogs, and hubs that live on them. ``is_old``: the catalogs are of version 0.2."""
+
+    def __init__(self, transport: str, *, is_old: bool = False) -> None:
         self.transport = transport
+        self.is_old = is_old
         self.cluster = FakeCluster()
         self.catalogs: list[FakeCatalog] = []
         self.upstreams: list[Upstream] = []
         self._hubs: list[asyncio.Task[None]] = []
 
     async def add_catalog(self) -> FakeCatalog:
-        catalog = FakeCatalog(self.cluster, f"catalog {len(self.catalogs) + 1}")
+        catalog = FakeCatalog(self.cluster, f"catalog {len(self.catalogs) + 1}", is_old=self.is_old)
         self.catalogs.append(catalog)
         self.upstreams.append(await catalog.start(self.transport))
         return catalog
 
     async def add_hub(self, *, hold_s: float = 60.0, limits: HubLimits | None = None, near: CatalogWriter | None = None) -> Hub:
-        """A hub that is ready and has both lists, where there is a catalog to make it so. Fake catalogs answer no questions, as those of
-        version 0.2; ``tests/unit/catalog/streams/test_questions.py`` has a real one."""
+        """A hub that is ready and has both lists, where there is a catalog to make it so."""
         hub = Hub(FixedUpstreams(self.upstreams), IDENTITY, hold_s=hold_s, limits=limits or HubLimits(), near=near, rng=random.Random(1))
         self._hubs.append(asyncio.create_task(hub.run()))
         if self.upstreams:
@@ -80,8 +86,12 @@ class World:
         return next(catalog for catalog in self.catalogs if catalog is not self.serving())
 
 
-@pytest.fixture(params=["socket", "in-process"])
+only_old = pytest.mark.parametrize("world", ["0.2"], indirect=True)
+only_today = pytest.mark.parametrize("world", ["socket", "in-process"], indirect=True)
+
+
+@pytest.fixture(params=["socket", "in-process", "0.2"])
 async def world(request: pytest.FixtureRequest) -> AsyncIterator[World]:
-    world = World(request.param)
+    world = World("socket", is_old=True) if request.param == "0.2" else World(request.param)
     yield world
     await world.close()

@@ -1,6 +1,7 @@
 """A catalog with a simple inside: one shared log, no index, no ring, and levers to make it lag, stall, break and fall silent.
 
-It serves the real contract, over a socket or within the process, and derives every answer by folding the log.
+It serves the real contract, or that of version 0.2, over a socket or within the process, and derives every answer by folding the log.
+``test_fake_catalog`` compares it with the real catalog.
 """
 
 from __future__ import annotations
@@ -14,12 +15,15 @@ from typing import Any
 import grpc
 from grpc import aio
 
+from rostra.common.access.modes import AccessMode
+from rostra.common.model.access import Token, TokenGrants, digest
 from rostra.common.model.catalog import Deregistration, Node, Registration, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.commands import command_from_proto
 from rostra.common.model.identity import Identity
 from rostra.common.model.proto import topic_from_proto
+from rostra.common.model.proto_access import shared_grants
 from rostra.common.model.proto_topics import entry_to_proto
-from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind, instance_key, node_key
+from rostra.common.model.topics import NAMED, NODES, SERVICES, Entry, Topic, TopicKind, instance_key, node_key, token_topic
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hello import make_hello
@@ -27,6 +31,7 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import detail_from_error
 from rostra.errors import BadRequest, NoLeader, NotReady, RostraError, Unavailable
 from rostra.v1 import catalog_stream_pb2 as pb
+from rostra.v1 import common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceServicer, add_CatalogStreamServiceServicer_to_server
 from rostra.views.upstreams import Upstream
 from tests.support.waiting import until
@@ -88,6 +93,14 @@ class FakeCluster:
         self._changed()
         return self.index
 
+    def set_token(self, secret: str, *, is_valid: bool = True) -> int:
+        """Creates or deletes a token. It has no rights, and the catalogs hide nothing from it."""
+        self.index += 1
+        grants = TokenGrants(Token(f"accessor of {secret}")) if is_valid else None
+        self._append(token_topic(digest(secret)), Entry("token", self.index, grants))
+        self._changed()
+        return self.index
+
     def apply(self, request_id: bytes, command: object) -> int:
         """A repeated request ID gets the first one's result."""
         if request_id not in self.results:
@@ -109,11 +122,13 @@ class FakeCluster:
 
 
 class FakeCatalog(CatalogStreamServiceServicer):
-    """One server. The levers are plain attributes; gates are open when set."""
+    """One server. The levers are plain attributes; gates are open when set. ``is_old``: it speaks the protocol of version 0.2, which has
+    no batches, questions, places or messages for tokens."""
 
-    def __init__(self, cluster: FakeCluster, name: str) -> None:
+    def __init__(self, cluster: FakeCluster, name: str, *, is_old: bool = False) -> None:
         self.cluster = cluster
         self.name = name
+        self.is_old = is_old
         self.applied = cluster.index
         self.frozen = False
         self.dead = False
@@ -139,6 +154,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
         self.write_gate = _open_gate()
         self.batches: list[int] = []
         self.subscribes: list[pb.Subscribe] = []
+        """Questions too."""
         self.unsubscribes: list[int] = []
         self.barriers: list[pb.Barrier] = []
         self.reached_at_once = 0
@@ -178,19 +194,19 @@ class FakeCatalog(CatalogStreamServiceServicer):
 
     def send(self, message: pb.WatchResponse) -> None:
         for connection in self._connections:
-            if connection.topics:
+            if connection.is_used:
                 connection.queue.put_nowait(message)
 
     def break_watches(self) -> None:
         """As ``break_streams``, but writes go on where they were."""
         for connection in self._connections:
-            if connection.topics:
+            if connection.is_used:
                 connection.queue.put_nowait(Unavailable("broken"))
 
     @property
     def watched(self) -> bool:
         """Whether a hub lives on this catalog."""
-        return any(connection.topics for connection in self._connections)
+        return any(connection.is_used for connection in self._connections)
 
     @property
     def sees_leader(self) -> bool:
@@ -213,6 +229,11 @@ class FakeCatalog(CatalogStreamServiceServicer):
     def thaw(self) -> None:
         self.frozen = False
         self.catch_up()
+
+    def hello(self, theirs: common_pb2.Hello) -> common_pb2.Hello:
+        """Access control is as the hub has it."""
+        access = AccessMode.UNKNOWN if self.is_old else AccessMode(theirs.access)
+        return make_hello(IDENTITY, "catalog", self.cluster.cluster_id, access=access)
 
     async def Watch(self, request_iterator: AsyncIterator[pb.WatchRequest], context: Any) -> AsyncIterator[pb.WatchResponse]:  # noqa: N802
         connection = _Connection(self)
@@ -244,8 +265,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
                     await context.abort(grpc.StatusCode.UNAVAILABLE, str(message))
                 if self.lag_s:
                     await asyncio.sleep(self.lag_s)
-                connection.sent += not message.HasField("hello")
-                yield message
+                yield message if message.HasField("hello") else connection.with_others(message)
         finally:
             self._connections.discard(connection)
             for task in (reader, *connection.tasks):
@@ -259,14 +279,32 @@ class _Connection:
 
     def __init__(self, catalog: FakeCatalog) -> None:
         self.catalog = catalog
-        self.queue: asyncio.Queue[Any] = asyncio.Queue()
+        self.queue = _Queue()
         self.topics: dict[int, tuple[Topic, int]] = {}
         self.tasks: list[asyncio.Future[None]] = []
         self.watch_id = self.sent = self.snapshots = 0
         self.names_watch = 0
+        self.has_asked = self.takes_batches = False
+        self.place: int | None = None
+        """The index that the hub named in its Hello; None if it gets no places."""
+        self.tokens: dict[int, tuple[Topic, int]] = {}
+
+    @property
+    def is_used(self) -> bool:
+        """Whether the hub has got a topic or an answer here. One that only tries this catalog has not."""
+        return bool(self.topics) or self.has_asked
+
+    def with_others(self, first: Any) -> Any:
+        """Returns the message to send: ``first`` with the place of the catalog, in a batch with all that waits behind it."""
+        messages = [first, *(self.queue.take_messages() if self.takes_batches else ())]
+        self.sent += len(messages)
+        if self.place is not None and self.place <= self.catalog.applied:
+            first.place.index = first.place.stamp = self.catalog.applied
+        return first if len(messages) == 1 else pb.WatchResponse(batch=pb.WatchResponses(responses=messages))
 
     def flush(self) -> None:
-        """Deltas of the topics that are live here."""
+        """Changes of the tokens, then deltas of the topics that are live here."""
+        self._tell_tokens()
         for number, (topic, sent) in self.topics.items():
             for index, changed, entries in self.catalog.cluster.log:
                 if changed == topic and sent < index <= self.catalog.applied:
@@ -276,28 +314,61 @@ class _Connection:
 
     async def watch(self, requests: AsyncIterator[pb.WatchRequest]) -> None:
         async for message in requests:
-            match message.WhichOneof("content"):
-                case "hello":
-                    self.watch_id = message.watch_id
-                    hello = make_hello(IDENTITY, "catalog", self.catalog.cluster.cluster_id)
-                    self.queue.put_nowait(pb.WatchResponse(hello=hello))
-                    self.start(self._contact())
-                case "subscribe":
-                    self._subscribe(message.subscribe)
-                case "unsubscribe":
-                    self.catalog.unsubscribes.append(message.unsubscribe.subscription)
-                    self.topics.pop(message.unsubscribe.subscription, None)
-                case "pace":
-                    self.catalog.paces.append(message.pace.longest_ms)
-                case "barrier":
-                    self.catalog.barriers.append(message.barrier)
-                    self.start(self._barrier(message.barrier))
+            self._take(message)
+
+    def _take(self, message: pb.WatchRequest) -> None:
+        match message.WhichOneof("content"):
+            case "hello":
+                self._welcome(message)
+            case "batch" if not self.catalog.is_old:
+                for request in message.batch.requests:
+                    self._take(request)
+            case "subscribe":
+                self._subscribe(message.subscribe)
+            case "unsubscribe":
+                self.catalog.unsubscribes.append(message.unsubscribe.subscription)
+                self.topics.pop(message.unsubscribe.subscription, None)
+            case "tokens" if not self.catalog.is_old:
+                self.tokens = {number: token for number, token in self.tokens.items() if number not in message.tokens.remove}
+                self.tokens |= {each.number: (token_topic(digest(each.secret)), 0) for each in message.tokens.add}
+                self._tell_tokens()
+            case "pace":
+                self.catalog.paces.append(message.pace.longest_ms)
+            case "barrier":
+                self.catalog.barriers.append(message.barrier)
+                self.start(self._barrier(message.barrier))
+
+    def _welcome(self, opening: pb.WatchRequest) -> None:
+        self.watch_id = opening.watch_id
+        welcome = pb.WatchResponse(hello=self.catalog.hello(opening.hello))
+        if not self.catalog.is_old:
+            welcome.batches = welcome.watches_tokens = True
+            self.takes_batches = opening.batches
+            if opening.HasField("place"):
+                self.place = opening.place.index
+                welcome.relation = pb.PLACE_RELATION_AHEAD if self.place > self.catalog.applied else pb.PLACE_RELATION_SAME
+        self.queue.put_nowait(welcome)
+        self._tell_contact()
+        self.start(self._keep_contact())
+
+    def _tell_tokens(self) -> None:
+        cluster, told = self.catalog.cluster, pb.TokenStates(index=self.catalog.applied)
+        for number, (topic, sent) in self.tokens.items():
+            if sent < (changed := cluster.last_change(topic, told.index)):
+                self.tokens[number] = (topic, changed)
+                state = told.states.add(number=number)
+                for entry in cluster.contents(topic, told.index).values():
+                    assert isinstance(entry.value, TokenGrants)
+                    told.grants.append(shared_grants(entry.value))
+                    state.grants, state.accessor_id = len(told.grants), entry.value.token.accessor_id
+        if told.states:
+            self.queue.put_nowait(pb.WatchResponse(tokens=told))
 
     async def write(self, requests: AsyncIterator[pb.WriteRequest]) -> None:
         async for message in requests:
             if message.HasField("hello"):
                 self.names_watch = message.watch_id
-                self.queue.put_nowait(pb.WriteResponse(hello=make_hello(IDENTITY, "catalog", self.catalog.cluster.cluster_id)))
+                self.queue.put_nowait(pb.WriteResponse(hello=self.catalog.hello(message.hello)))
             else:
                 self.catalog.writes_begun += len(message.batch.writes)
                 self.catalog.batches.append(len(message.batch.writes))
@@ -331,13 +402,25 @@ class _Connection:
         catalog, topic = self.catalog, topic_from_proto(request.topic)
         catalog.subscribes.append(request)
         last_change = catalog.cluster.last_change(topic, catalog.applied)
-        if request.resume_cluster_id == catalog.cluster.cluster_id and request.resume_index >= max(1, catalog.ring_floor):
+        resume_index = request.resume_index if request.resume_cluster_id == catalog.cluster.cluster_id else 0
+        if request.once and topic.kind in NAMED and not catalog.is_old:
+            self._answer(request.subscription, topic, is_known=resume_index >= last_change)
+        elif resume_index >= max(1, catalog.ring_floor):
             resumed = pb.TopicResumed(subscription=request.subscription, index=last_change)
             self.queue.put_nowait(pb.WatchResponse(resumed=resumed))
             self.topics[request.subscription] = (topic, request.resume_index)
             self.flush()
         else:
             self.start(self._snapshot(request.subscription, topic, catalog.applied))
+
+    def _answer(self, number: int, topic: Topic, *, is_known: bool) -> None:
+        cluster, applied = self.catalog.cluster, self.catalog.applied
+        index, entries = cluster.last_change(topic, applied), map(entry_to_proto, cluster.contents(topic, applied).values())
+        self.has_asked = True
+        if is_known:
+            self.queue.put_nowait(pb.WatchResponse(resumed=pb.TopicResumed(subscription=number, index=index, once=True)))
+        else:
+            self.queue.put_nowait(pb.WatchResponse(snapshot=pb.TopicSnapshot(subscription=number, index=index, entries=entries, once=True)))
 
     async def _snapshot(self, number: int, topic: Topic, index: int) -> None:
         """As of when it was asked for, in parts; changes since then follow as deltas."""
@@ -377,14 +460,34 @@ class _Connection:
         await self.catalog.told_gate.wait()
         self.queue.put_nowait(pb.WatchResponse(barrier_reached=pb.BarrierReached(index=index)))
 
-    async def _contact(self) -> None:
+    async def _keep_contact(self) -> None:
         while True:
-            if not self.catalog.silent:
-                contact = pb.Contact(known_leader=self.catalog.sees_leader, applied_index=self.catalog.applied, leader="n1")
-                contact.leader_address, contact.next_within_ms = self.catalog.cluster.leader_at, self.catalog.next_within_ms
-                self.queue.put_nowait(pb.WatchResponse(contact=contact))
-                self.catalog.contacts += 1
             await asyncio.sleep(CONTACT_S)
+            self._tell_contact()
+
+    def _tell_contact(self) -> None:
+        if not self.catalog.silent:
+            contact = pb.Contact(known_leader=self.catalog.sees_leader, applied_index=self.catalog.applied, leader="n1")
+            contact.leader_address, contact.next_within_ms = self.catalog.cluster.leader_at, self.catalog.next_within_ms
+            self.queue.put_nowait(pb.WatchResponse(contact=contact))
+            self.catalog.contacts += 1
+
+
+class _Queue(asyncio.Queue[Any]):
+    """Messages, and the error that ends the stream."""
+
+    def take_messages(self) -> list[Any]:
+        """Returns all that waits, up to an error."""
+        messages = []
+        while not self.empty():
+            message = self.get_nowait()
+            if isinstance(message, RostraError):
+                while not self.empty():
+                    self.get_nowait()
+                self.put_nowait(message)
+                break
+            messages.append(message)
+        return messages
 
 
 def _open_gate() -> asyncio.Event:

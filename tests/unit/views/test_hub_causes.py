@@ -10,7 +10,7 @@ from rostra.v1 import catalog_stream_pb2 as pb
 from rostra.views.causes import Causes
 from tests.support.waiting import until
 
-from .conftest import World
+from .conftest import World, only_old
 from .fake_catalog import service_topic
 
 WEB = service_topic("web")
@@ -25,6 +25,7 @@ async def test_a_catalog_that_is_dead_is_no_missing_leader(world: World) -> None
         await hub.read([WEB], Consistency.DEFAULT, timeout_s=0.05)
 
 
+@only_old
 async def test_a_topic_that_holds_the_barriers_up_is_no_missing_leader_and_is_not_named(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")

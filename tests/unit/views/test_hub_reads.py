@@ -17,7 +17,7 @@ from rostra.views.view import View
 from tests.support.virtual_time import pending_for, skip
 from tests.support.waiting import until
 
-from .conftest import World
+from .conftest import World, only_old, only_today, subscribed
 from .fake_catalog import service_topic
 
 WEB = service_topic("web")
@@ -43,7 +43,7 @@ async def test_the_views_are_a_snapshot_and_then_follow_the_changes(world: World
     for number in range(5):
         world.cluster.register(f"n{number}", "web")
     hub = await world.add_hub()
-    view = (await hub.read([WEB], STALE)).views[0]
+    view = await subscribed(hub, WEB)
     assert names(view) == ["n0", "n1", "n2", "n3", "n4"]
     index = world.cluster.register("n5", "web")
     assert (await hub.read([WEB], DEFAULT)).views[0] is view
@@ -58,8 +58,8 @@ async def test_a_stale_read_of_what_is_here_is_answered_at_once_by_peek(world: W
     await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
-    assert hub.peek([WEB]) is None, "subscribed from here on"
-    await hub.read([WEB], STALE)
+    assert hub.peek([WEB]) is None
+    await subscribed(hub, WEB)
     reading = hub.peek([NODES, SERVICES, WEB])
     assert reading is not None
     assert [len(view) for view in reading.views] == [1, 1, 1]
@@ -79,7 +79,7 @@ async def test_a_catalog_in_this_process_that_knows_is_asked_beside_the_stream(w
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     world.cluster.register("n0", "web")
-    await hub.read([WEB], DEFAULT)
+    await subscribed(hub, WEB)
     asked = len(catalog.barriers)
     catalog.knows_at_once = True
     for number in range(1, 30):
@@ -95,7 +95,7 @@ async def test_what_was_sent_and_not_received_yet_makes_a_barrier_go_by_the_stre
     catalog = await world.add_catalog()
     hub = await world.add_hub()
     world.cluster.register("n0", "web")
-    await hub.read([WEB], DEFAULT)
+    await subscribed(hub, WEB)
     catalog.knows_at_once = True
     reads = []
     for number in range(1, 40):
@@ -154,7 +154,7 @@ async def test_a_topic_whose_snapshot_is_under_way_is_not_covered_by_a_barrier_r
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
     catalog.snapshot_gate.clear()
-    assert hub.peek([WEB]) is None
+    world.hold(hub, WEB)
     await until(lambda: len(catalog.subscribes) == 3)
     index = world.cluster.register("n2", "web")
     read = asyncio.create_task(hub.read([WEB], DEFAULT))
@@ -185,6 +185,18 @@ async def test_a_reader_that_gives_up_does_not_disturb_those_of_its_batch(world:
     assert len(await asyncio.gather(*reads[1:])) == 2
 
 
+@only_today
+async def test_random_names_are_questions_and_leave_no_subscription(world: World) -> None:
+    catalog = await world.add_catalog()
+    hub = await world.add_hub()
+    for consistency in Consistency:
+        readings = await asyncio.gather(*(hub.read([service_topic(f"{consistency}-{number}")], consistency) for number in range(10)))
+        assert [len(reading.views[0]) for reading in readings] == [0] * 10
+    assert [request.once for request in catalog.subscribes[2:]] == [True] * 30
+    assert hub.stats()["views"]["topics"] == "2"
+
+
+@only_old
 async def test_absence_is_answered_from_the_list_and_random_names_are_not_subscribed(world: World) -> None:
     catalog = await world.add_catalog()
     index = world.cluster.register("n1", "web")
@@ -206,7 +218,7 @@ async def test_a_node_is_read_by_name_in_any_case_or_by_id(world: World) -> None
     assert isinstance(node, Node)
     for asked in ("node-a", "NODE-A", node.id):
         await hub.read([Topic(TopicKind.NODE, asked)], DEFAULT)
-    assert [request.topic.name for request in catalog.subscribes[2:]] == ["Node-A"]
+    assert [request.topic.name for request in catalog.subscribes[2:]] == (["Node-A"] if world.is_old else ["node-a", "node-a", "Node-A"])
 
 
 async def test_without_a_leader_reads_wait_for_the_hold_time_and_are_then_refused_at_once_until_one_is_back(world: World) -> None:
@@ -270,7 +282,7 @@ async def test_waiters_are_woken_once_by_their_own_change_and_never_by_others(wo
     world.cluster.register("n1", "web")
     world.cluster.register("n1", "api")
     hub = await world.add_hub()
-    await hub.read([WEB], DEFAULT)
+    await subscribed(hub, WEB)
     asked = 0
 
     def two(reading: Reading) -> bool:
@@ -297,7 +309,7 @@ async def test_a_wait_that_times_out_gives_the_views_as_they_are(world: World) -
     assert len(reading.views[0]) == 0
 
 
-async def test_absence_is_awaited_on_the_list(world: World) -> None:
+async def test_a_wait_sees_a_service_appear(world: World) -> None:
     await world.add_catalog()
     hub = await world.add_hub()
     waiter = asyncio.create_task(hub.wait([WEB], lambda reading: len(reading.views[0]) > 0, timeout_s=30))
@@ -336,7 +348,7 @@ async def test_topics_are_bounded_and_the_least_recently_used_gives_way(world: W
         world.cluster.register("n1", name)
     hub = await world.add_hub(limits=HubLimits(max_topics=2))
     for name in ("a", "b", "c", "a", "b", "c"):
-        assert len((await hub.read([service_topic(name)], DEFAULT)).views[0]) == 1
+        assert len(await subscribed(hub, service_topic(name))) == 1
     await until(lambda: len(catalog.unsubscribes) == 4)
     assert hub.stats()["views"]["topics"] == "4"
 
@@ -349,7 +361,7 @@ async def test_topics_that_are_waited_on_do_not_give_way_and_take_no_place(world
     waiter = asyncio.create_task(hub.wait([service_topic("a")], lambda reading: len(reading.views[0]) == 2, timeout_s=30))
     await asyncio.sleep(0)
     for name in "bcd":
-        await hub.read([service_topic(name)], DEFAULT)
+        await subscribed(hub, service_topic(name))
     world.cluster.register("n2", "a")
     await waiter
 
@@ -358,7 +370,7 @@ async def test_idle_topics_are_let_go(world: World) -> None:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub(limits=HubLimits(idle_s=0.1))
-    await hub.read([WEB], DEFAULT)
+    await subscribed(hub, WEB)
     await until(lambda: len(catalog.unsubscribes) == 1)
     assert len((await hub.read([WEB], DEFAULT)).views[0]) == 1
 
