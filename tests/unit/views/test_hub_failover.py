@@ -19,7 +19,7 @@ from rostra.views.upstreams import Upstream
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
 
-from .conftest import World
+from .conftest import World, subscribed
 from .fake_catalog import IDENTITY, FakeCluster, service_topic
 
 WEB = service_topic("web")
@@ -36,7 +36,7 @@ async def test_after_a_break_the_views_are_resumed_without_a_new_snapshot(world:
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     catalog.die()
     await until(lambda: not catalog.watched)
     index = world.cluster.register("n2", "web")
@@ -52,7 +52,7 @@ async def test_a_gap_that_the_ring_does_not_bridge_is_closed_by_a_snapshot(world
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     catalog.die()
     await until(lambda: not catalog.watched)
     world.cluster.deregister("n1", "web")
@@ -68,7 +68,7 @@ async def test_a_hub_whose_catalog_dies_moves_to_another_at_once(world: World) -
     await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub(limits=HubLimits(timeout_s=60.0, max_lag_s=60.0, election_s=60.0))
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     first, second = world.serving(), world.other()
     await first.stop()
     index = world.cluster.register("n2", "web")
@@ -87,7 +87,7 @@ async def test_a_view_never_goes_back_on_a_catalog_that_lags_and_a_default_read_
     lagging = world.other()
     lagging.frozen = True
     index = world.cluster.register("n2", "web")
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     assert view.index == index
     lagging.ring_floor = 1000
     world.serving().die()
@@ -206,12 +206,12 @@ async def test_without_a_stream_no_leader_is_known_and_the_last_contact_grows(wo
     assert len((await hub.read([NODES, SERVICES], STALE)).views) == 2
 
 
-async def test_a_server_that_compares_no_places_is_found_to_have_a_shorter_log_without_any_read(world: World) -> None:
+async def test_a_server_is_found_to_have_a_shorter_log_without_any_read(world: World) -> None:
     catalog = await world.add_catalog()
     kept = world.cluster.register("n1", "web")
     world.cluster.register("n2", "web")
     hub = await world.add_hub()
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     world.cluster.log = [each for each in world.cluster.log if each[0] <= kept]
     world.cluster.index = catalog.applied = kept
     catalog.break_streams()
@@ -223,7 +223,7 @@ async def test_a_new_cluster_replaces_the_views_whatever_their_index(world: Worl
     catalog = await world.add_catalog()
     world.cluster.register("n1", "web")
     hub = await world.add_hub()
-    view = (await hub.read([WEB], DEFAULT)).views[0]
+    view = await subscribed(hub, WEB)
     former = view.history
     fresh = FakeCluster(cluster_id="0c6a3b1e-0000-4000-8000-000000000002", index=1, catalogs=[catalog])
     fresh.register("n9", "web")
@@ -280,7 +280,7 @@ async def test_a_hub_moves_to_a_catalog_that_came_with_its_views_resumed_and_its
     first = await world.add_catalog()
     world.cluster.register("n1", "web")
     async with hub_on(world) as hub:
-        view = (await hub.read([WEB], DEFAULT)).views[0]
+        view = await subscribed(hub, WEB)
         await hub.write(Deregistration("none"))
         for _ in range(6):  # it may stay where it is; that is what shares are
             await world.add_catalog()
@@ -306,8 +306,8 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
             await asyncio.sleep(0)
 
     async with hub_on(world, population=1) as hub:
-        view = (await hub.read([WEB], DEFAULT)).views[0]
         await until(lambda: hub.contact.known_leader)
+        view = await subscribed(hub, WEB)
         looking = asyncio.create_task(look_at(hub))
         for leader in (world.other(), *world.catalogs):
             world.cluster.leader_at = leader.name
@@ -318,7 +318,9 @@ async def test_a_hub_of_a_small_fleet_lives_on_the_catalog_that_leads_and_follow
             assert (await hub.read([WEB], DEFAULT)).views[0].index == index
         looking.cancel()
     assert all(knew), "a move of its own is no loss of the leader"
-    assert sum(catalog.snapshots for catalog in world.catalogs) == 2, "one of the list and one of the service, then resumed"
+    assert sum(catalog.snapshots for catalog in world.catalogs) == 1 + world.is_old, (
+        "one of the service, with 0.2 one of the list, then resumed"
+    )
 
 
 async def test_a_hub_of_a_large_fleet_stays_where_it_is_and_one_whose_leader_dies_goes_on_without(world: World) -> None:

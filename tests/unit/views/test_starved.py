@@ -93,7 +93,7 @@ async def test_a_read_of_a_key_waits_longer_than_the_hold_time_only_in_a_line_th
         await hub.read([WEB], Consistency.DEFAULT)
         catalog, clock = world.serving(), asyncio.get_running_loop().time
         catalog.lag_s, began = 0.02, clock()
-        await asyncio.gather(*(hub.read([key_topic(b"%d" % number)], consistency) for number in range(150)))
+        await asyncio.gather(*(hub.read([key_topic(b"%d" % number)], consistency) for number in range(160)))
         assert clock() - began > 3.0
         catalog.snapshot_gate.clear()
         began = clock()
