@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from collections.abc import Callable
 
 import pytest
 
@@ -11,9 +12,9 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind, key_topic
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
-from rostra.errors import NotReady, Resync
+from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
-from rostra.views.subscriptions.kept import MAX_MISSING
+from rostra.views.subscriptions.kept import MAX_AGE_S, MAX_MISSING
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
@@ -266,15 +267,90 @@ def test_only_a_question_that_is_not_sent_yet_is_shared(subscriptions: Subscript
     assert web.answered_at > since
 
 
-def test_a_server_that_lags_behind_this_process_is_asked_nothing(subscriptions: Subscriptions) -> None:
+def test_a_kept_answer_serves_up_to_an_age_and_is_resumed_after_it(subscriptions: Subscriptions) -> None:
     subscriptions.open(CLUSTER)
+    answer(subscriptions, WEB, "a")
+    subscriptions.clock = lambda: MAX_AGE_S
+    assert subscriptions.kept(WEB) is not None
+    subscriptions.clock = lambda: MAX_AGE_S + 1
+    assert subscriptions.kept(WEB) is None
+    web = subscriptions.ask(WEB, MAX_AGE_S + 1)
+    assert subscriptions.kept(WEB) is None, "a question without an answer does not renew it"
+    subscriptions.resumed(Resumed(sent(subscriptions)[-1].subscription, 10, once=True))
+    assert subscriptions.kept(WEB) is web
+
+
+def ask_a_server_that_lags(subscriptions: Subscriptions, topic: Topic = WEB) -> TopicSubscription:
+    """Opens a stream to a server that has not reached index 50, and sends a question at time 100."""
     subscriptions.history.reached(Place(50, 1))
     subscriptions.close()
     subscriptions.open(CLUSTER, Relation.AHEAD)
-    subscriptions.ask(WEB, 0.0)
-    assert sent(subscriptions) == []
-    subscriptions.history.reached(Place(50, 1))
+    asked = subscriptions.ask(topic, 100.0)
     assert len(sent(subscriptions)) == 1
+    return asked
+
+
+def questions(subscriptions: Subscriptions) -> list[Topic]:
+    return [request.topic for request in sent(subscriptions) if isinstance(request, Subscribe) and request.once]
+
+
+@pytest.mark.parametrize(
+    ("index", "keys", "wanted", "kept_at"), [(11, "b", "b", 100.0), (10, "a", "a", 100.0), (9, "b", "a", 0.0), (9, "", "a", 0.0)]
+)
+def test_the_answer_of_a_server_that_lags_is_kept_unless_the_one_that_is_here_is_newer(
+    subscriptions: Subscriptions, index: int, keys: str, wanted: str, kept_at: float
+) -> None:
+    subscriptions.open(CLUSTER)
+    answer(subscriptions, WEB, "a")
+    since, web = subscriptions.position(), ask_a_server_that_lags(subscriptions)
+    assert subscriptions.snapshot(SnapshotPart(web.number, index, tuple(entry(key, index) for key in keys), once=True)) is web
+    assert subscriptions.kept(WEB) is web
+    assert ([each.key for each in web.view.entries()], web.kept_at) == ([wanted], kept_at)
+    assert web.answered_at < since, "it is not fresh"
+
+
+DENIALS: dict[str, Callable[[Subscriptions, int], TopicSubscription | None]] = {
+    "empty": lambda table, number: table.snapshot(SnapshotPart(number, 11, (), visible_set="shop", once=True)),
+    "empty subscription": lambda table, number: table.snapshot(SnapshotPart(number, 11, (), visible_set="shop")),
+    "other rights": lambda table, number: table.snapshot(SnapshotPart(number, 11, (entry("b", 11),), visible_set="more", once=True)),
+    "unknown token": lambda table, number: table.ended(Ended(number, NoLeader())),
+}
+
+
+@pytest.mark.parametrize("visible_set", ["", "shop"], ids=["anonymous", "token"])
+@pytest.mark.parametrize("denial", DENIALS)
+def test_after_a_denial_of_a_server_that_lags_the_question_waits_until_it_has_caught_up(
+    subscriptions: Subscriptions, denial: str, visible_set: str
+) -> None:
+    topic = Topic(TopicKind.SERVICE, "web", visible_set)
+    subscriptions.open(CLUSTER)
+    subscriptions.ask(topic, 0.0)
+    subscriptions.snapshot(SnapshotPart(sent(subscriptions)[-1].subscription, 10, (entry("a", 10),), visible_set="shop", once=True))
+    web = ask_a_server_that_lags(subscriptions, topic)
+    assert DENIALS[denial](subscriptions, web.number) is None
+    assert (questions(subscriptions), web.loaded, list(subscriptions.dropped)) == ([], False, [])
+    assert subscriptions.kept(topic) is web
+    assert [each.key for each in web.view.entries()] == ([] if denial == "empty" else ["a"]), "a removed instance does not return"
+    subscriptions.history.reached(Place(50, 1))
+    assert questions(subscriptions) == [topic]
+    assert subscriptions.snapshot(SnapshotPart(web.number, 11, (), visible_set="shop", once=True)) is web
+
+
+def test_a_server_that_has_caught_up_since_a_question_is_asked_again(subscriptions: Subscriptions) -> None:
+    """It may have made the answer before that."""
+    subscriptions.open(CLUSTER)
+    web = ask_a_server_that_lags(subscriptions)
+    subscriptions.history.reached(Place(50, 1))
+    assert subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("a", 10),), once=True)) is None
+    assert questions(subscriptions) == [WEB]
+
+
+def test_a_large_service_is_subscribed_at_a_server_that_lags(subscriptions: Subscriptions) -> None:
+    subscriptions.open(CLUSTER)
+    web = ask_a_server_that_lags(subscriptions)
+    assert subscriptions.snapshot(SnapshotPart(web.number, 10, (entry("a", 10),))) is web
+    assert subscriptions.snapshot(SnapshotPart(web.number, 11, ())) is web
+    assert (web.loaded, len(web.view), sent(subscriptions)) == (True, 0, [])
 
 
 @pytest.mark.parametrize("relations", [(Relation.OTHER,), (Relation.UNKNOWN, Relation.AHEAD)])

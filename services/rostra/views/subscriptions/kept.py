@@ -1,6 +1,6 @@
 """The views of answered questions and of released topics.
 
-A kept view is not updated. But the next question or subscription resumes from it, and it serves while no server does.
+A kept view is not updated. But the next question or subscription resumes from it, and it serves while no server does, up to an age.
 """
 
 from __future__ import annotations
@@ -16,6 +16,9 @@ from rostra.views.view import View, name_bytes
 
 MAX_MISSING: Final = 1024
 """Most names without entries that are kept, and most that repeated reads subscribe between two sweeps."""
+MAX_AGE_S: Final = 3600.0
+"""An older view does not serve, because its addresses may belong to other programs by now. The age has two parts: from the last read to the
+outage, and the outage so far. An hour covers a name that is read every few minutes, and the time to bring servers back."""
 KEPT_OVERHEAD: Final = 2048
 """Bytes that a kept view takes besides its entries."""
 

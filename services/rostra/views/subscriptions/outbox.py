@@ -23,6 +23,7 @@ class Outbox:
         self._subscribe = subscribe
         self._ready: deque[Subscribe | Unsubscribe] = deque()
         self._questions: OrderedDict[TopicSubscription, None] = OrderedDict()
+        self._postponed: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._keys: OrderedDict[TopicSubscription, None] = OrderedDict()
         self._coming: set[TopicSubscription] = set()
         """Subscriptions of keys and sessions that were sent, until the first answer."""
@@ -30,7 +31,7 @@ class Outbox:
         """How many of these were answered while others waited to be sent."""
 
     def __bool__(self) -> bool:
-        return bool(self._ready) or self._question_is_due() or self._key_is_due()
+        return bool(self._ready or self._questions) or self._postponed_is_due() or self._key_is_due()
 
     def add(self, subscription: TopicSubscription) -> None:
         if subscription.is_question:
@@ -40,11 +41,17 @@ class Outbox:
         else:
             self._ready.append(self._subscribe(subscription))
 
+    def postpone(self, subscription: TopicSubscription) -> None:
+        """Adds a question that is sent when the server no longer lags behind this process."""
+        self._postponed[subscription] = None
+
     def take(self) -> Subscribe | Unsubscribe | None:
         """Returns the next request to send, or None."""
         if self._ready:
             return self._ready.popleft()
-        if self._question_is_due():
+        if self._postponed_is_due():
+            return self._subscribe(self._postponed.popitem(last=False)[0])
+        if self._questions:
             return self._subscribe(self._questions.popitem(last=False)[0])
         if self._key_is_due():
             subscription, _ = self._keys.popitem(last=False)
@@ -60,18 +67,18 @@ class Outbox:
     def withdraw(self, subscription: TopicSubscription) -> None:
         """Drops the request of a topic, or ends its subscription if it has a number."""
         self._questions.pop(subscription, None)
+        self._postponed.pop(subscription, None)
         self._keys.pop(subscription, None)
         self._coming.discard(subscription)
         if subscription.number:
             self._ready.append(Unsubscribe(subscription.number))
 
     def clear(self) -> None:
-        for each in (self._ready, self._questions, self._keys, self._coming):
+        for each in (self._ready, self._questions, self._postponed, self._keys, self._coming):
             each.clear()
 
-    def _question_is_due(self) -> bool:
-        """A server that lags behind this process gets no question: it might deny a new name."""
-        return bool(self._questions) and not self._history.awaited
+    def _postponed_is_due(self) -> bool:
+        return bool(self._postponed) and not self._history.awaited
 
     def _key_is_due(self) -> bool:
         return bool(self._keys) and len(self._coming) < MAX_COMING

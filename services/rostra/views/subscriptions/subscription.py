@@ -24,7 +24,8 @@ class TopicSubscription:
 
     ``is_question``: the request on the stream asks only once; its ``subscribed_at`` is 0 until it is sent. ``questions`` counts them, and
     ``answered_at`` is the position at which the last answered one was sent. ``kept_at`` is the time of a kept view, until the view is
-    ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process.
+    ``loaded`` again; else None. ``version`` is that of a kept view in a catalog of this process. ``is_early``: the question was sent to a
+    server that may lag behind this process.
 
     ``parts_size`` is the weight of ``parts``. ``reloads_at`` is the time at which a live topic began to get a new snapshot. ``unread`` is
     the weight of the changes since the read at ``unread_since``. ``may_share``: the next request allows the server to refer to another
@@ -34,6 +35,7 @@ class TopicSubscription:
 
     __slots__ = (
         "answered_at",
+        "is_early",
         "is_question",
         "kept_at",
         "last_used",
@@ -86,7 +88,7 @@ class TopicSubscription:
         self.parts: list[Entry] | None = None
         self.parts_size = 0
         self.reloads_at: float | None = None
-        self.offered = False
+        self.offered = self.is_early = False
         self.resumes_to: int | None = None
 
     def drop(self) -> None:

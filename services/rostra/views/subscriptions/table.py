@@ -2,6 +2,9 @@
 
 Each event of the stream is a method call, which updates the views (``rostra.views.view``); ``take`` returns the requests to send.
 Topics are subscribed on demand. The first reads of a service or node are *questions*: the server answers each once, and keeps nothing.
+
+A server that lags behind this process gets questions too, because it may be the only one left. Its answer counts as a kept view, unless the
+one that is here is newer. But it may lack a new name or token: after an empty answer or a refusal, the question waits for it to catch up.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from rostra.errors import Busy, PermissionDenied, Resync
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import NearTopics
-from rostra.views.subscriptions.kept import MAX_MISSING, Kept
+from rostra.views.subscriptions.kept import MAX_AGE_S, MAX_MISSING, Kept
 from rostra.views.subscriptions.outbox import Outbox
 from rostra.views.subscriptions.room import UNREAD_S, Room
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
@@ -118,9 +121,9 @@ class Subscriptions:
         return self._opened_at is not None and barrier.sent_at > self._opened_at
 
     def kept(self, topic: Topic) -> TopicSubscription | None:
-        """Returns the topic if it has a kept view."""
+        """Returns the topic if it has a kept view that is not too old to serve."""
         found = self._topics.get(topic) or self._kept.get(topic)
-        return None if found is None or found.kept_at is None else found
+        return None if found is None or found.kept_at is None or self.clock() - found.kept_at > MAX_AGE_S else found
 
     def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
         """Returns the view of a service or node that is not subscribed, as the catalog of this process has it now. Returns None if the
@@ -252,7 +255,11 @@ class Subscriptions:
                 return None
             self.changes += 1
             subscription.reloads_at = self.clock()
-        if subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING):
+        is_for_others = subscription.topic.visible_set not in ("", part.visible_set or EVERYTHING)
+        if subscription.is_early and (is_for_others or (subscription.kept_at is not None and part.visible_set != subscription.visible_set)):
+            self._postpone(subscription)  # the server may lack a change of rights
+            return None
+        if is_for_others:
             if not self._change_token(subscription, is_outdated=True):
                 self._drop(subscription)
             return None
@@ -276,6 +283,9 @@ class Subscriptions:
             subscription.may_share = False  # the example was released meanwhile, or is ahead of this server
             self._request(subscription, once=False)
             return None
+        if subscription.is_early and not last.once and not (subscription.parts if example is None else len(example.view)):
+            self._postpone(subscription)  # the server has made it a subscription, which would deny the name
+            return None
         parts, size = subscription.parts or (), subscription.parts_size
         subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
         view.hides, subscription.loaded = last.hides, not last.once
@@ -285,7 +295,7 @@ class Subscriptions:
             view.load_from(example.view)
         if last.once:
             self._kept.share(subscription)
-            return self._answered(subscription)
+            return self._answered(subscription, index)
         subscription.kept_at = None
         self.changes += 1
         return self._live(subscription)
@@ -325,7 +335,7 @@ class Subscriptions:
             raise Resync(f"{subscription.topic} was resumed where that was not asked")
         self._outbox.answered(subscription)
         if resumed.once:
-            return self._answered(subscription)
+            return self._answered(subscription, resumed.index)
         subscription.resumes_to = resumed.index
         return self._caught_up(subscription)
 
@@ -333,6 +343,9 @@ class Subscriptions:
         """Removes a subscription that the server ended, and returns it. Returns None if it goes on with another token."""
         subscription = self._numbers.get(ended.subscription)
         if subscription is None:
+            return None
+        if subscription.is_early:
+            self._postpone(subscription)
             return None
         if isinstance(ended.error, PermissionDenied) and self._change_token(subscription, is_outdated=str(ended.error) == UNKNOWN_TOKEN):
             return None
@@ -391,7 +404,7 @@ class Subscriptions:
         index, cluster_id = (view.index, self.cluster_id) if subscription.offered else (0, "")
         token = subscription.token = self.token_of(subscription.topic, subscription.refused)
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
-        subscription.may_share = True
+        subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
         return Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share)
 
     def _drop(self, subscription: TopicSubscription) -> None:
@@ -414,21 +427,32 @@ class Subscriptions:
 
     def _live(self, subscription: TopicSubscription) -> TopicSubscription:
         subscription.live_at, subscription.is_question, subscription.refused = next(self._positions), False, ()
+        subscription.is_early = False
         if subscription.reloads_at is not None:  # it has resumed with another token; stale reads may have waited for that
             subscription.reloads_at = None
             subscription.view.announce()
         self._lists.discard(subscription)
         return subscription
 
-    def _answered(self, subscription: TopicSubscription) -> TopicSubscription:
-        """Ends a question, and keeps its view."""
+    def _answered(self, subscription: TopicSubscription, index: int) -> TopicSubscription | None:
+        """Ends a question, and keeps its view. ``index`` is that of the answer. Returns None if the question has to be asked again."""
         if not subscription.is_question:
             raise Resync(f"{subscription.topic} was answered once where that was not asked")
+        if subscription.is_early and not (self.history.awaited and len(subscription.view)):
+            self._postpone(subscription)
+            return None
         del self._numbers[subscription.number], self._topics[subscription.topic]
-        subscription.answered_at, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+        if not subscription.is_early:
+            subscription.answered_at, subscription.kept_at = subscription.subscribed_at, subscription.last_used
+        elif index == subscription.view.index:
+            subscription.kept_at = subscription.last_used
         subscription.forget_stream()
         self._kept.put(subscription)
         return subscription
+
+    def _postpone(self, subscription: TopicSubscription) -> None:
+        self._unsubscribe(subscription)
+        self._outbox.postpone(subscription)
 
     def _is_unread(self, subscription: TopicSubscription) -> bool:
         """Whether nobody has used a topic lately, and nothing depends on it. With a server of version 0.2, the lists find all names."""
