@@ -466,11 +466,15 @@ class Hub:
             while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:
                 yield step_s + 0.001
 
+        is_answered = False
         if left_s() > 0:
             with Pins() as pins, contextlib.suppress(TimeoutError):
                 async with timeout_in_steps(steps_s()):
-                    return await self._ask(name, None, pins) or self.peek((name,))
-        reading = self._recall(name) if driver.failover.is_exhausted else None
+                    reading = await self._ask(name, None, pins) or self.peek((name,))
+                    if reading or not self._subscriptions.history.awaited:
+                        return reading
+                    is_answered = True  # by a server that lags, whose answer is a kept view
+        reading = self._recall(name) if is_answered or driver.failover.is_exhausted else None
         if reading is None:
             raise NotReady("no catalog has answered yet")
         return reading

@@ -205,8 +205,9 @@ async def test_dns_needs_no_list_and_without_a_server_denies_nothing(bench: Benc
     assert await codes("web.service", "n3.node", "missing.service", "db.service", "n2.node") == ["NOERROR"] * 2 + ["SERVFAIL"] * 3
     assert await codes("web.service", qtype="AAAA") == ["NOERROR"]
     for kept in bench.hub._subscriptions._kept:
-        kept.kept_at -= 7200
-    assert await codes("web.service", max_stale_s=3600) == ["SERVFAIL"]
+        kept.kept_at -= 1200
+    assert await codes("web.service", max_stale_s=600) == ["SERVFAIL"]
+    assert await codes("web.service") == ["NOERROR"]
 
 
 async def twin_of(bench: Bench, secret: str, number: int, expiration_time_ns: int = 0) -> Token:
