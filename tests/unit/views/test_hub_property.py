@@ -11,7 +11,7 @@ import pytest
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import NODES, SERVICES
-from rostra.errors import Busy
+from rostra.errors import Busy, NotReady
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
 from rostra.views.view import View
@@ -46,6 +46,7 @@ class Run:
                 self.reads.append(asyncio.create_task(self.read_default()))
             case 8:
                 self.peek()
+                self.reads.append(asyncio.create_task(self.read_stale()))
             case 9:
                 catalog.break_streams()
             case 10:
@@ -60,7 +61,7 @@ class Run:
             await asyncio.sleep(0)
 
     async def read_default(self) -> None:
-        topics = self.rng.sample(TOPICS, 2)
+        topics = self.rng.sample(TOPICS, self.rng.choice((1, 2)))  # a single name may be a question
         expected = [self.world.cluster.last_change(topic) for topic in topics]
         try:
             reading = await self.hub.read(topics, Consistency.DEFAULT)
@@ -70,6 +71,10 @@ class Run:
             assert view.index >= index, f"a default read of {topic} missed a change that was acknowledged before"
         self.read_count += 1
         self.follow(reading.views)
+
+    async def read_stale(self) -> None:
+        with contextlib.suppress(Busy, NotReady):
+            self.follow((await self.hub.read([self.rng.choice(TOPICS)], Consistency.STALE)).views)
 
     def peek(self) -> None:
         with contextlib.suppress(Busy):
