@@ -83,7 +83,7 @@ class Failover:
         self._rebalance = Rebalance(rng, limits.rebalance_s)
         self._near_leader = NearLeader(rng, limits.leader_seats, limits.rebalance_s)
         self._report = Contact()
-        self._moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
+        self.moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
         self._behind_at = math.inf
         self._backoff = 1
         self._tried: set[str] = set()
@@ -163,7 +163,7 @@ class Failover:
         return min(
             (silent_at + self._timeout_s(demand) * self._backoff, Reason.SILENT),
             (self._behind_at + self._spread_s(demand), Reason.BEHIND),
-            (max(demand.oldest_at, self._moved_at) + self._limits.election_s, Reason.LATE),
+            (max(demand.oldest_at, self.moved_at) + self._limits.election_s, Reason.LATE),
         )
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
@@ -258,6 +258,6 @@ class Failover:
         is_fresh = self.attempts[address].is_fresh
         self.is_exhausted &= not is_fresh
         self.server, self.attempts, self.is_lost = address, {}, False
-        self.heard_at = self._moved_at = now
+        self.heard_at = self.moved_at = now
         self._behind_at, self._chosen = math.inf if is_fresh else now, ""
         self._tried.clear()

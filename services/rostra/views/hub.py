@@ -457,10 +457,11 @@ class Hub:
         def left_s() -> float:
             """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
             is_served, is_kept = self.upstream and not self._subscriptions.history.awaited, self._recall(name) is not None
-            if not driver.failover.is_exhausted or (is_served and not is_kept):
+            if not driver.failover.is_exhausted or (is_served and (not is_kept or driver.failover.attempts)):
                 return end - loop.time()
             longest_s = RECALL_S[not is_served] if is_kept else FIRST_SNAPSHOT_S
-            return min(end, min(began, driver.lost_at or began) + longest_s) - loop.time()
+            # A server that has just been chosen gets its time too, although it knows no leader.
+            return min(end, max(min(began, driver.lost_at or began), driver.failover.moved_at) + longest_s) - loop.time()
 
         def steps_s() -> Iterator[float]:
             while (step_s := min(left_s(), self._limits.timeout_s / 2)) > 0:

@@ -77,6 +77,17 @@ async def test_a_kept_answer_is_not_used_while_another_server_is_well(fault: str
         assert await stale(hub, WEB) == ["n1", "n2"]
 
 
+@pytest.mark.parametrize("lag_s", [0.0, 0.2, 0.3, 0.35, 0.4, 0.5])
+@in_virtual_time
+async def test_a_kept_answer_is_not_used_while_a_server_without_a_leader_is_about_to_answer(lag_s: float) -> None:
+    """The leader hangs, and the others are in an election."""
+    async with running() as (world, hub, other):
+        assert await stale(hub, WEB) == ["n1"]
+        world.cluster.register("n2", "web")
+        world.serving().lag_s, other.lag_s, world.cluster.leader = 1000.0, lag_s, False
+        assert await stale(hub, WEB) == ["n1", "n2"]
+
+
 @pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
 @in_virtual_time
 async def test_the_server_that_is_left_answers_about_names_and_lists_for_as_long_as_it_is_alone(*, is_old: bool) -> None:
