@@ -68,13 +68,14 @@ class Attempt(Struct):
 
 class Failover:
     """``server`` is empty if there is none. ``reason`` is why the hub left, or is about to leave, its last server. ``is_lost``: ``server``
-    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh."""
+    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh.
+    ``has_choice``: another server answered in the last round."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
         self.server = ""
         self.attempts: dict[str, Attempt] = {}
         self.reason = Reason.ENDED
-        self.is_lost = self.is_exhausted = False
+        self.is_lost = self.is_exhausted = self.has_choice = False
         self.heard_at = 0.0
         self._limits = limits
         self._rng = rng
@@ -131,13 +132,14 @@ class Failover:
         lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
-        next_at, reason = self._doubt(demand) if self.server else (now, self.reason)
+        next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
         if now < next_at:
             self._stay(now, addresses, population, demand)
         else:
             self.reason, self._doubted_at = reason, now
             next_at = self._race(now, addresses, demand)
-        self.is_exhausted |= all(address == self.server for address in addresses)
+        if all(address == self.server for address in addresses):
+            self.is_exhausted, self.has_choice = True, False
         return min(next_at, lost_at) if now < lost_at else next_at
 
     def _is_fresh(self, report: Contact) -> bool:
@@ -157,11 +159,14 @@ class Failover:
         announced = self.heard_at + max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
-    def _doubt(self, demand: Demand) -> tuple[float, Reason]:
-        """When the server is in doubt, unless it recovers before, and why."""
+    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+        """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
+        silent_at += self._timeout_s(demand) * self._backoff
+        if silent_at <= now:
+            return silent_at, Reason.SILENT
         return min(
-            (silent_at + self._timeout_s(demand) * self._backoff, Reason.SILENT),
+            (silent_at, Reason.SILENT),
             (self._behind_at + self._spread_s(demand), Reason.BEHIND),
             (max(demand.oldest_at, self.moved_at) + self._limits.election_s, Reason.LATE),
         )
@@ -247,7 +252,7 @@ class Failover:
             self._move(best, now)
         self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
         self._tried.clear()
-        self.is_exhausted = True
+        self.is_exhausted, self.has_choice = True, any(address != self.server for address in answers)
         if answers:
             self._round_ended_at = now
             self._back_off()

@@ -454,10 +454,15 @@ class Hub:
         began = loop.time()
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
+        def is_exhausted() -> bool:
+            """Whether no other server would answer. If this one lags, the hub has found none that lags less."""
+            lags = bool(self.upstream and self._subscriptions.history.awaited)
+            return driver.failover.is_exhausted and (lags or not driver.failover.has_choice)
+
         def left_s() -> float:
             """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
             is_served, is_kept = self.upstream and not self._subscriptions.history.awaited, self._recall(name) is not None
-            if not driver.failover.is_exhausted or (is_served and (not is_kept or driver.failover.attempts)):
+            if not is_exhausted() or (is_served and (not is_kept or driver.failover.attempts)):
                 return end - loop.time()
             longest_s = RECALL_S[not is_served] if is_kept else FIRST_SNAPSHOT_S
             # A server that has just been chosen gets its time too, although it knows no leader.
@@ -475,7 +480,7 @@ class Hub:
                     if reading or not self._subscriptions.history.awaited:
                         return reading
                     is_answered = True  # by a server that lags, whose answer is a kept view
-        reading = self._recall(name) if is_answered or driver.failover.is_exhausted else None
+        reading = self._recall(name) if is_answered or is_exhausted() else None
         if reading is None:
             raise NotReady("no catalog has answered yet")
         return reading

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 import pytest
 
@@ -86,6 +86,29 @@ async def test_a_kept_answer_is_not_used_while_a_server_without_a_leader_is_abou
         world.cluster.register("n2", "web")
         world.serving().lag_s, other.lag_s, world.cluster.leader = 1000.0, lag_s, False
         assert await stale(hub, WEB) == ["n1", "n2"]
+
+
+@pytest.mark.parametrize("leaderless_s", [3.0, 4.0, 9.0, 10.0])
+@pytest.mark.parametrize("fault", ["dead", "hangs"])
+@in_virtual_time
+async def test_a_server_that_fails_while_there_is_no_leader_is_left_before_a_kept_answer_is_used(fault: str, leaderless_s: float) -> None:
+    """All servers were tried before the fault, and the timeouts have grown. So the first read may fail."""
+    async with running() as (world, hub, other):
+        assert await stale(hub, WEB) == ["n1"]
+        world.cluster.register("n2", "web")
+        world.cluster.leader, other.lag_s = False, 0.2
+        await asyncio.sleep(leaderless_s)
+        if fault == "dead":
+            world.serving().die()
+        else:
+            world.serving().lag_s = 1000.0
+        began = asyncio.get_running_loop().time()
+        while True:
+            with suppress(NotReady):
+                assert await stale(hub, WEB) == ["n1", "n2"]
+                break
+            assert asyncio.get_running_loop().time() < began + 5.0
+            await asyncio.sleep(0.1)
 
 
 @pytest.mark.parametrize("is_old", [False, True], ids=["today", "0.2"])
