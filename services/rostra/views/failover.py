@@ -68,13 +68,14 @@ class Attempt(Struct):
 
 class Failover:
     """``server`` is empty if there is none. ``reason`` is why the hub left, or is about to leave, its last server. ``is_lost``: ``server``
-    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh."""
+    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh.
+    ``has_choice``: another server answered in the last round."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
         self.server = ""
         self.attempts: dict[str, Attempt] = {}
         self.reason = Reason.ENDED
-        self.is_lost = self.is_exhausted = False
+        self.is_lost = self.is_exhausted = self.has_choice = False
         self.heard_at = 0.0
         self._limits = limits
         self._rng = rng
@@ -83,7 +84,7 @@ class Failover:
         self._rebalance = Rebalance(rng, limits.rebalance_s)
         self._near_leader = NearLeader(rng, limits.leader_seats, limits.rebalance_s)
         self._report = Contact()
-        self._moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
+        self.moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
         self._behind_at = math.inf
         self._backoff = 1
         self._tried: set[str] = set()
@@ -94,12 +95,10 @@ class Failover:
         """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
-        if is_hindered or not report.known_leader:
-            self._behind_at = min(self._behind_at, now + 2 * self._limits.timeout_s)
-        elif report.last_contact_ms <= 1000 * self._limits.max_lag_s:
-            self._behind_at = math.inf
-        else:
-            self._behind_at = min(self._behind_at, now - report.last_contact_ms / 1000 + self._limits.election_s)
+        lag_s, limits = report.last_contact_ms / 1000, self._limits
+        has_leader = report.known_leader and not is_hindered
+        grace_s = min(max(0.0, limits.election_s - lag_s), math.inf if has_leader else 2 * limits.timeout_s)
+        self._behind_at = math.inf if has_leader and lag_s <= limits.max_lag_s else min(self._behind_at, now + grace_s)
         return before != (self._behind_at, report.leader_address)
 
     def answered(self, address: str, report: Contact, *, is_hindered: bool = False) -> None:
@@ -128,36 +127,43 @@ class Failover:
         lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
-        next_at, reason = self._doubt(demand) if self.server else (now, self.reason)
+        next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
         if now < next_at:
             self._stay(now, addresses, population, demand)
         else:
             self.reason, self._doubted_at = reason, now
             next_at = self._race(now, addresses, demand)
-        self.is_exhausted |= all(address == self.server for address in addresses)
+        if all(address == self.server for address in addresses):
+            self.is_exhausted, self.has_choice = True, False
         return min(next_at, lost_at) if now < lost_at else next_at
 
     def _timeout_s(self, demand: Demand) -> float:
         return self._limits.timeout_s * (1 if demand.is_urgent else 2)
 
+    def _interval_s(self) -> float:
+        return max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
+
     def _spread_s(self, demand: Demand) -> float:
         """A server announces rare reports if it has many idle hubs. They lose it together, but must not come to the next one together."""
-        return self._lot * self._report.next_within_ms / 1000 if demand.is_idle and not demand.waits else 0.0
+        return self._lot * (self._interval_s() - REPORT_S) if demand.is_idle and not demand.waits else 0.0
 
     def _back_off(self) -> None:
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)
 
     def _report_due(self, demand: Demand) -> float:
-        announced = self.heard_at + max(REPORT_S, min(self._report.next_within_ms / 1000, self._limits.idle_report_s))
+        announced = self.heard_at + self._interval_s()
         return announced if demand.is_idle else max(self.heard_at + REPORT_S, min(announced, self._active_at))
 
-    def _doubt(self, demand: Demand) -> tuple[float, Reason]:
-        """When the server is in doubt, unless it recovers before, and why."""
+    def _doubt(self, now: float, demand: Demand) -> tuple[float, Reason]:
+        """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
+        silent_at += self._timeout_s(demand) * self._backoff + self._spread_s(demand)
+        if silent_at <= now:
+            return silent_at, Reason.SILENT
         return min(
-            (silent_at + self._timeout_s(demand) * self._backoff + self._spread_s(demand), Reason.SILENT),
+            (silent_at, Reason.SILENT),
             (self._behind_at + self._spread_s(demand), Reason.BEHIND),
-            (max(demand.oldest_at, self._moved_at) + self._limits.election_s, Reason.LATE),
+            (max(demand.oldest_at, self.moved_at) + self._limits.election_s, Reason.LATE),
         )
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
@@ -243,7 +249,7 @@ class Failover:
             self._move(best, now)
         self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
         self._tried.clear()
-        self.is_exhausted = True
+        self.is_exhausted, self.has_choice = True, any(address != self.server for address in answers)
         if answers:
             self._round_ended_at = now
             self._back_off()
@@ -254,6 +260,6 @@ class Failover:
         is_fresh = self.attempts[address].is_fresh
         self.is_exhausted &= not is_fresh
         self.server, self.attempts, self.is_lost = address, {}, False
-        self.heard_at = self._moved_at = now
+        self.heard_at = self.moved_at = now
         self._behind_at, self._chosen = math.inf if is_fresh else now, ""
         self._tried.clear()
