@@ -471,6 +471,7 @@ class WatchRequest(_message.Message):
     RECEIPTS_FIELD_NUMBER: _builtins.int
     MAY_WAIT_FIELD_NUMBER: _builtins.int
     IDLE_FIELD_NUMBER: _builtins.int
+    DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     receipt: _builtins.int
     """Confirms that the client has processed the TopicSnapshot with this receipt."""
@@ -488,6 +489,8 @@ class WatchRequest(_message.Message):
     """With Hello: the client sets no time limit for the server's Hello, so it may have to wait in a line of new streams."""
     idle: _builtins.bool
     """With Hello: no request uses the client, so others in that line may go first."""
+    datacenters: _builtins.bool
+    """With Hello: the client wants WatchResponse.datacenters."""
     batches: _builtins.bool
     """With Hello: the client understands WatchResponses."""
     @_builtins.property
@@ -541,11 +544,12 @@ class WatchRequest(_message.Message):
         receipts: _builtins.bool = ...,
         may_wait: _builtins.bool = ...,
         idle: _builtins.bool = ...,
+        datacenters: _builtins.bool = ...,
         batches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "content", b"content", "hello", b"hello", "pace", b"pace", "place", b"place", "receipt", b"receipt", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "hello", b"hello", "idle", b"idle", "may_wait", b"may_wait", "pace", b"pace", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "idle", b"idle", "may_wait", b"may_wait", "pace", b"pace", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier", "pace", "receipt", "tokens", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -888,6 +892,7 @@ class WatchResponse(_message.Message):
     PLACE_FIELD_NUMBER: _builtins.int
     RELATION_FIELD_NUMBER: _builtins.int
     WATCHES_TOKENS_FIELD_NUMBER: _builtins.int
+    DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     relation: Global___PlaceRelation.ValueType
     """With Hello: what the client's place is to the log."""
@@ -939,6 +944,12 @@ class WatchResponse(_message.Message):
     def place(self) -> Global___LogPlace:
         """The last entry that the server has applied. Neither this message nor the next ones without a place show a later entry."""
 
+    @_builtins.property
+    def datacenters(self) -> Global___DatacenterList:
+        """Only for a client that has asked for it: with Hello, and with a Contact as soon as the list changes. Absent with Hello: the server is
+        of version 0.3 or older, and the client must call ListDatacenters.
+        """
+
     def __init__(
         self,
         *,
@@ -955,17 +966,42 @@ class WatchResponse(_message.Message):
         place: Global___LogPlace | None = ...,
         relation: Global___PlaceRelation.ValueType = ...,
         watches_tokens: _builtins.bool = ...,
+        datacenters: Global___DatacenterList | None = ...,
         batches: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier_reached", b"barrier_reached", "batch", b"batch", "batches", b"batches", "contact", b"contact", "content", b"content", "datacenters", b"datacenters", "delta", b"delta", "ended", b"ended", "fragment", b"fragment", "hello", b"hello", "place", b"place", "relation", b"relation", "resumed", b"resumed", "snapshot", b"snapshot", "tokens", b"tokens", "watches_tokens", b"watches_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "snapshot", "delta", "barrier_reached", "ended", "contact", "resumed", "fragment", "tokens", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___WatchResponse: _TypeAlias = WatchResponse  # noqa: Y015
+
+@_typing.final
+class DatacenterList(_message.Message):
+    """DatacenterList has the datacenters with a living server."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KNOWN_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def known(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Datacenter]:
+        """The server's own one first, the others in order of name. Empty: the server does not know them yet."""
+
+    def __init__(
+        self,
+        *,
+        known: _abc.Iterable[_catalog_pb2.Datacenter] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["known", b"known"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DatacenterList: _TypeAlias = DatacenterList  # noqa: Y015
 
 @_typing.final
 class WatchResponses(_message.Message):

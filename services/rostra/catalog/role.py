@@ -298,6 +298,7 @@ class CatalogRole:
                 tasks.create_task(self._tick(), name="catalog: clock")
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
                 tasks.create_task(self._say_alive(), name="catalog: still here")
+                tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.tell_datacenters), name="catalog: datacenters")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
                 if self._audit_file is not None:
                     tasks.create_task(self._audit_file.run(), name="catalog: audit log")

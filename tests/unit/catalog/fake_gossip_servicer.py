@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
 from typing import Any
 
 from rostra.common.model.members import Member, MemberStatus
-from rostra.errors import Unavailable
+from rostra.errors import BadRequest, Unavailable
 from rostra.v1 import gossip_pb2 as pb
 from tests.support.waiting import until
 
@@ -34,6 +35,8 @@ class FakeGossip(Partial):
 
     def __init__(self) -> None:
         self.members: dict[str, Member] = {}
+        self.wan: FakeGossip | None = None
+        """The members of the WAN pool; None: there is no such pool."""
         self.settled = True
         self.user_events = 0
         self.sought: set[str] = set()
@@ -83,6 +86,13 @@ class FakeGossip(Partial):
         return pb.ReportMissingResponse()
 
     async def WatchMembers(self, request: Any, context: Any) -> AsyncIterator[pb.WatchMembersResponse]:
+        if request.pool == pb.POOL_WAN and self.wan is None:
+            raise BadRequest("there is no WAN pool", field="pool")
+        async with aclosing((self.wan if request.pool == pb.POOL_WAN else self).changes()) as messages:
+            async for message in messages:
+                yield message
+
+    async def changes(self) -> AsyncGenerator[pb.WatchMembersResponse, None]:
         await self._wake()
         queue: asyncio.Queue[pb.WatchMembersResponse | None] = asyncio.Queue()
         members = [member_to_proto(member) for member in self.members.values()]

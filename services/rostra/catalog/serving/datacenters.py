@@ -5,6 +5,7 @@ https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 
 from __future__ import annotations
 
+import asyncio
 import math
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -15,17 +16,20 @@ from grpc import aio
 
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
-from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.members import Member, MemberChange, MemberStatus
 from rostra.common.model.nearness import distances_from
 from rostra.common.model.servers import Datacenter, is_server, server_address
-from rostra.common.role_clients.gossip import WAN
+from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
+from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.first_answer import first_answer
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.common.rpc.stream_tasks import StreamTasks, write_all
-from rostra.errors import NoPath, RostraError
+from rostra.errors import BadRequest, NoPath, RostraError
 
 SERVERS_ASKED: Final = 3
 """Most servers of a datacenter that are asked the same."""
+NO_POOL_S: Final = 5.0
+"""Pause before gossip without a WAN pool is asked again."""
 
 ConnectElsewhere = Callable[[str, str], aio.Channel]
 """Makes a channel to a server from its HOST:PORT and its datacenter."""
@@ -47,6 +51,8 @@ class Gossip(Protocol):
     async def list_members(self, pool: str = ...) -> tuple[Sequence[Member], bool]: ...
 
     async def list_coordinates(self, pool: str = ...) -> Mapping[str, Coordinate]: ...
+
+    def watch_members(self, pool: str = ...) -> AsyncIterator[MemberEvent]: ...
 
 
 class DatacenterRouter:
@@ -77,6 +83,37 @@ class DatacenterRouter:
         except RostraError:
             return [Datacenter(own)]
         return by_distance(own, f"{self._identity.name}.{own}", members, coordinates)
+
+    async def follow(self, tell: Callable[[Sequence[Datacenter]], None]) -> None:
+        """Calls ``tell`` with the datacenters whenever one of them or one of their servers comes or goes. They are in order of name, this
+        one first. While gossip does not answer, the last list stays valid. Runs until cancelled."""
+        back_off = BackOff(self._rng)
+        told: Sequence[Datacenter] = ()
+
+        def take(members: Sequence[Member]) -> None:
+            nonlocal told
+            if (found := by_distance(self.own, "", members, {})) != told:
+                told = found
+                tell(found)
+
+        while True:
+            alive: dict[str, Member] = {}
+            try:
+                async for event in self._gossip.watch_members(WAN):
+                    back_off.reset()
+                    if isinstance(event, Members):
+                        alive = {member.name: member for member in event.members}
+                    elif isinstance(event, MemberChange):
+                        alive[event.member.name] = event.member
+                        if event.member.status is not MemberStatus.ALIVE:
+                            del alive[event.member.name]
+                    take(tuple(alive.values()))
+            except BadRequest:  # there is no WAN pool, but gossip may be restarted with one
+                take(())
+                await asyncio.sleep(NO_POOL_S)
+            except RostraError:
+                pass
+            await asyncio.sleep(back_off.next_delay_s())
 
     async def node_coordinates(self) -> Mapping[str, Coordinate]:
         """The coordinates of this datacenter's members, by name. Raises ``Unavailable``."""

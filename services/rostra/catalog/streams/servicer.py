@@ -42,6 +42,7 @@ from rostra.common.model.history import Place, Relation
 from rostra.common.model.keys import key_bytes, rule_name
 from rostra.common.model.proto import topic_from_proto
 from rostra.common.model.secret import bounded_secret
+from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEY_KINDS, KEYS_AND_SESSIONS, Topic, TopicKind, prefix_and_separator, token_topic
 from rostra.common.role_clients.streams import in_groups
 from rostra.common.rpc.caller import SENDER, TOKEN
@@ -78,7 +79,8 @@ _CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in
 
 
 class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer):
-    """Serves CatalogStreamService. The role calls ``tell_contact``, ``tell_due``, ``tell_waiting`` and ``end_watches``."""
+    """Serves CatalogStreamService. The role calls ``tell_contact``, ``tell_due``, ``tell_waiting``, ``tell_datacenters`` and
+    ``end_watches``."""
 
     def __init__(self, parts: CatalogParts) -> None:
         self._identity = parts.identity
@@ -99,6 +101,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._was_fresh = False
         self._wakes = TurnLimit(WAKES_IN_A_TURN)
         self._key_turns = TurnLimit(1)
+        self._datacenter_list = catalog_stream_pb2.DatacenterList()
         self.reports = Reports()
         self.newcomers = Newcomers()
 
@@ -120,6 +123,16 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             if watch.barriers:
                 watch.listener.report(self._contact())
                 self._wakes.hurry(watch.changed.set)
+
+    def tell_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
+        """Sends a new list of datacenters on the Watch streams that have asked for it."""
+        self._datacenter_list = catalog_stream_pb2.DatacenterList(
+            known=[{"name": each.name, "servers": each.servers} for each in datacenters]
+        )
+        contact = self._contact()
+        for watch in self._watches:
+            if watch.wants_datacenters:
+                watch.listener.report(contact)
 
     def end_watches(self, error: RostraError) -> None:
         """Ends every Watch stream."""
@@ -166,6 +179,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch = _Watch(opening, self._wakes, self._token_watches)
         welcome = await self._welcome(opening, watch)
         welcome.batches = welcome.watches_tokens = True
+        self._add_datacenters(watch, welcome)
         yield welcome
         if self._access.refusal:  # closed meanwhile
             raise NotServed(self._access.refusal)
@@ -174,6 +188,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._watches_by_id[opening.watch_id] = watch
         metrics.WATCHES.set(len(self._watches))
         self.reports.add(watch.listener, self._contact())
+        complete_contact = partial(self._complete_contact, watch)
         try:
             async with StreamTasks() as stream_tasks:
                 stream_tasks.start(self._take_watch_requests(request_iterator, watch, stream_tasks), "catalog: watch stream")
@@ -189,7 +204,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                         messages = (
                             message
                             for number, send in enumerate(sends)
-                            for message in _messages(send, None if number else place, self._reads.hindrance)
+                            for message in _messages(send, None if number else place, complete_contact)
                         )
                         for message in _in_batches(messages) if opening.batches and len(sends) > 1 else messages:
                             yield message
@@ -306,6 +321,17 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch.cluster_id = self._driver.cluster_id
         watch.place = place if relation is Relation.AHEAD else self._driver.state.place
         return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
+
+    def _complete_contact(self, watch: _Watch, response: catalog_stream_pb2.WatchResponse) -> None:
+        response.contact.hindrance = self._reads.hindrance()
+        self._add_datacenters(watch, response)
+
+    def _add_datacenters(self, watch: _Watch, response: catalog_stream_pb2.WatchResponse) -> None:
+        """Adds the list of datacenters, if the watcher wants it and lacks the present one."""
+        if watch.wants_datacenters and watch.datacenters is not self._datacenter_list:
+            watch.datacenters = self._datacenter_list
+            response.datacenters.SetInParent()
+            response.datacenters.MergeFrom(self._datacenter_list)
 
     def _advance(self, watch: _Watch) -> Place | None:
         """Returns the place for the messages of this turn; None if the watcher gets none. Ends the stream if the state may not be of the
@@ -504,6 +530,9 @@ class _Watch:
     def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
         self.hello = opening.hello
         self.has_prompt_barriers = opening.prompt_barriers
+        self.wants_datacenters = opening.datacenters
+        self.datacenters: catalog_stream_pb2.DatacenterList | None = None
+        """The last list that was sent."""
         self.cluster_id = ""
         self.place: Place | None = None
         self.doubts = 0
@@ -650,14 +679,16 @@ def _topic(message: catalog_stream_pb2.Topic) -> Topic:
     return topic
 
 
-def _messages(send: Send | SendTokens, place: Place | None, hindrance: Callable[[], str]) -> Iterable[catalog_stream_pb2.WatchResponse]:
+def _messages(
+    send: Send | SendTokens, place: Place | None, complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None]
+) -> Iterable[catalog_stream_pb2.WatchResponse]:
     """The message to send, split into fragments if it is too large. A single entry can be too large: a service has any number of checks,
     and a summary has the tags of any number of instances."""
     response = _response(send)
     if place is not None:
         response.place.index, response.place.stamp = place.index, place.stamp
     if isinstance(send, SendContact):
-        response.contact.hindrance = hindrance()
+        complete_contact(response)
     size = len(send.part.entries) if isinstance(send, SendPart) else send.size if isinstance(send, SendTokens) else 0
     if size <= MAX_WHOLE_BYTES:
         return (response,)
