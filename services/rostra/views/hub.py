@@ -39,6 +39,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
+from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
 from rostra.common.rpc.caller import CLIENT, TOKEN
@@ -159,6 +160,10 @@ class Hub:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
             self._waiting_readers.refuse(NotReady("the views have stopped"))
+
+    def follow_datacenters(self, take: Callable[[Sequence[Datacenter] | None], None]) -> None:
+        """Calls ``take`` with ``WatchStream.datacenters`` at each report. The list is the same object until it changes."""
+        self._watch_driver.on_datacenters = take
 
     def _drop_views(self) -> None:
         self._subscriptions.forget()

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Relation
+from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import NAMED, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import (
@@ -101,6 +102,8 @@ class WatchDriver:
         """Raises if a stream must not be used."""
         self.on_open: Callable[[WatchStream], None] = lambda stream: None
         """Called before a stream is used."""
+        self.on_datacenters: Callable[[Sequence[Datacenter] | None], None] = lambda datacenters: None
+        """Called at each report."""
         self.check_cluster: Callable[[Upstream, str], None] = lambda upstream, cluster_id: None
         """Raises if a stream to this cluster must not be used, or no longer."""
         self._loading: Topic | None = None
@@ -360,6 +363,7 @@ class WatchDriver:
 
     def _reported(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
         self.check_cluster(upstream, stream.cluster_id)
+        self.on_datacenters(stream.datacenters)
         # A server does not report the barriers that it answered at once. The views never go back, so what they reached stays.
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True

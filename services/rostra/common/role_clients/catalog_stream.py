@@ -26,6 +26,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
+from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import Entry
 from rostra.common.role_clients.messages import (
     BarrierAnswer,
@@ -85,6 +86,7 @@ class CatalogStreamClient:
         self._stub = CatalogStreamServiceStub(channel)
         self.is_near = isinstance(channel, InProcessChannel)
         self._hello = make_hello(identity, role, datacenter=datacenter, access=access)
+        self._is_own_datacenter = not datacenter
 
     def watch(self, place: Place | None = None, *, receipts: bool = False, may_wait: bool = False, is_idle: bool = False) -> WatchStream:
         """A Watch stream. Use it as an async context manager. ``place``: the last one of earlier streams, for the server to compare.
@@ -94,6 +96,7 @@ class CatalogStreamClient:
         opening = catalog_stream_pb2.WatchRequest(
             hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts, may_wait=may_wait, idle=is_idle
         )
+        opening.datacenters = self._is_own_datacenter
         if place is not None:
             opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
@@ -145,12 +148,19 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.hindrance: str | None = None
         self.watches_tokens = False
         """Whether the server has messages for tokens. Otherwise each token is a topic."""
+        self.datacenters: Sequence[Datacenter] | None = None
+        """The last list of the server, which comes with Hello or a ``Contact``. None: it sends no lists."""
 
     def _accept(self, message: Any) -> None:
         super()._accept(message)
         self.relation = _RELATIONS.get(message.relation, Relation.SAME)  # an older server compares nothing
         self.batches = message.batches
         self.watches_tokens = message.watches_tokens
+        self._take_datacenters(message)
+
+    def _take_datacenters(self, message: catalog_stream_pb2.WatchResponse) -> None:
+        if message.HasField("datacenters"):
+            self.datacenters = [Datacenter(each.name, tuple(each.servers)) for each in message.datacenters.known]
 
     @property
     def is_near(self) -> bool:
@@ -193,6 +203,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
                 self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
             if isinstance(event, Contact):
                 self.hindrance = message.contact.hindrance
+                self._take_datacenters(message)
             self._received += 1  # only after decoding: before that, no view can have the content
             if event is not None:
                 return event
