@@ -64,6 +64,7 @@ class Assembly(Struct):
     """Consensus in this process, also on etcd."""
     etcd_files: SecretFiles | None = None
     servers_by_gossip: ServersByGossip | None = None
+    """The servers of a client agent. The builder of the views creates it, unless a simulation has set its own."""
     catalog_writer: CatalogWriter | None = None
     catalog_topics: NearTopics | None = None
     catalog_keys: NearKeys | None = None

@@ -23,9 +23,12 @@ from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.dns.servicer import DnsServicer
 from rostra.errors import RostraError
+from rostra.views.attention import IS_BACKGROUND
 from rostra.views.reader import Reader
 
 _RETRY_S: Final = 0.5
+_LONGEST_RETRY_S: Final = 15.0
+"""While the servers refuse the token, the pause grows by a tenth each time, up to this. Questions try the token at once."""
 
 _log = logging.getLogger("rostra.dns")
 
@@ -46,9 +49,12 @@ class DnsRole:
         for_callers: Readers | None = None,
         queries: QueryRunner | None = None,
         ports: Ports = OWN_PORTS,
+        knows_token: Callable[[], bool] = lambda: True,
     ) -> None:
         """``near`` has the distances for the setting ``nearest_first``. ``for_callers`` reads with the rights of the token that the present
-        task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist."""
+        task acts for; None: all may see what the role sees. Without ``queries``, names of prepared queries do not exist.
+        ``knows_token`` returns whether the rights of the token of ``reader`` are known."""
+        self._knows_token = knows_token
         self._queries = queries
         self._near = near
         self._reader = reader
@@ -75,7 +81,7 @@ class DnsRole:
     @property
     def ready(self) -> bool:
         """Whether the token is known and the catalog was once as fresh as the leader, so that NXDOMAIN is safe."""
-        return self._responder.freshness.caught_up and self._reader.peek(()) is not None
+        return self._responder.freshness.caught_up and self._knows_token()
 
     async def start(self) -> None:
         """Binds the sockets. Raises ``RostraError`` with the port that is taken. Questions before ``run`` get SERVFAIL or no answer."""
@@ -133,12 +139,21 @@ class DnsRole:
 
     async def _catch_up(self) -> None:
         """Reads the servers before the first question arrives, and retries until a catalog as fresh as the leader has answered."""
-        while True:
-            try:
-                await self._responder.read((SERVERS,))
-                break
-            except RostraError:
-                self._driver.serve()
-                await asyncio.sleep(_RETRY_S * self._source.uniform(0.5, 1.0))
+        pause_s = _RETRY_S
+        while not await self._read_servers(is_background=pause_s > _RETRY_S):
+            self._driver.serve()
+            is_refused = self._reader.contact.known_leader and not self._knows_token()
+            pause_s = min(1.1 * pause_s, _LONGEST_RETRY_S) if is_refused else _RETRY_S
+            await asyncio.sleep(pause_s * self._source.uniform(0.5, 1.0))
         self._driver.serve()
         await asyncio.get_running_loop().create_future()
+
+    async def _read_servers(self, *, is_background: bool) -> bool:
+        before = IS_BACKGROUND.set(is_background)
+        try:
+            await self._responder.read((SERVERS,))
+        except RostraError:
+            return False
+        finally:
+            IS_BACKGROUND.reset(before)  # the sockets, and so all questions, inherit the context of this task
+        return True

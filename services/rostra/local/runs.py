@@ -22,6 +22,7 @@ from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
+from rostra.views.attention import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
 
 log = logging.getLogger("rostra.local")
@@ -148,6 +149,7 @@ class CheckRuns:
     async def _watch(self, check_id: str, entry: _ActiveCheck) -> None:
         """Follows the target in the views. While the views are unavailable, the alias keeps its status: no answer does not mean that the
         target failed."""
+        IS_BACKGROUND.set(True)
         target = entry.definition
         topics = (Topic(TopicKind.NODE, target.alias_node),)
         while True:

@@ -78,9 +78,10 @@ def _build_views(assembly: Assembly) -> None:
     settings = assembly.settings
     upstreams: Upstreams = assembly.wiring.catalogs()
     if settings.roles.catalog_by_gossip and not assembly.wiring.is_here("catalog"):
-        upstreams = members = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
-        assembly.servers_by_gossip = members
-        assembly.parts.append(ServersPart(members))
+        if assembly.servers_by_gossip is None:
+            assembly.servers_by_gossip = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
+        upstreams = assembly.servers_by_gossip
+        assembly.parts.append(ServersPart(assembly.servers_by_gossip))
     role = next(name for name in ("gateway", "dns", "local") if name in settings.roles.run)
     hold_s = settings.server.rpc_hold_timeout_s
 
@@ -106,6 +107,7 @@ def _build_views(assembly: Assembly) -> None:
     assembly.parts.append(ViewsPart(assembly.hub))
     assembly.control.authorize = CatalogJudge(servers, hub.callers).authorize
     assembly.datacenters = DatacenterViews(assembly.identity.datacenter, CatalogClient(servers), make_hub)
+    hub.follow_datacenters(assembly.datacenters.take)
     if role != "local":  # there, only watches need them
         assembly.parts.append(assembly.datacenters)
 
@@ -207,7 +209,15 @@ def _build_dns(assembly: Assembly) -> None:
     queries = QueryRunner(_queries(assembly), assembly.identity.name, lambda: tokens.for_dns if tokens is not None else "")
     ports = assembly.ports("dns")
     role = DnsRole(
-        reader, first, source=assembly.rng, datacenters=datacenters, near=near, for_callers=for_callers, queries=queries, ports=ports
+        reader,
+        first,
+        source=assembly.rng,
+        datacenters=datacenters,
+        near=near,
+        for_callers=for_callers,
+        queries=queries,
+        ports=ports,
+        knows_token=lambda: tokens is None or hub.callers.rights_now(tokens.for_dns) is not None,
     )
     assembly.control.prepare_dns = prepare
     wiring.handlers.add(dns_pb2_grpc.add_DnsServiceServicer_to_server, role.servicer)

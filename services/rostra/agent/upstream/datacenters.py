@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
@@ -10,12 +11,12 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.errors import NoPath, RostraError
+from rostra.views.attention import IS_BACKGROUND
 from rostra.views.hub import Hub
 from rostra.views.limited_reader import LimitedReader
 
 POLL_S: Final = 2.0
-FIRST_POLL_S: Final = 0.25
-"""Interval until a catalog has answered for the first time."""
+"""Interval at which a server of version 0.3 or older is asked for the datacenters. Newer ones send each change."""
 
 
 class LimitedDatacenters:
@@ -39,7 +40,7 @@ class LimitedDatacenters:
 
 class DatacenterViews:
     """Has a hub for each other datacenter, created at its first use. All hubs use the catalogs of this datacenter, which forward the
-    requests."""
+    requests. The hub of this datacenter must call ``take``."""
 
     name = "datacenters"
 
@@ -48,11 +49,23 @@ class DatacenterViews:
         self._catalogs = catalogs
         self._make_hub = make_hub
         self._known: Mapping[str, Datacenter] = {}
+        self._told: Mapping[str, Datacenter] = {}
+        self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
         self._wanted: asyncio.Queue[Hub] = asyncio.Queue()
 
+    def take(self, datacenters: Sequence[Datacenter] | None) -> None:
+        """Takes the list of the present server. Empty: it does not know them yet, so the last list stays. None: it sends no lists."""
+        if datacenters is None:
+            self._told = {}
+            self._must_poll.set()
+            return
+        self._must_poll.clear()
+        if datacenters:
+            self._known = self._told = self._others(datacenters)
+
     def knows(self, datacenter: str) -> bool:
-        """Whether another datacenter had a live server at the last poll."""
+        """Whether another datacenter has a live server."""
         return datacenter.lower() in self._known
 
     def reach(self, datacenter: str) -> Hub:
@@ -81,12 +94,13 @@ class DatacenterViews:
 
     async def list(self) -> Sequence[str]:
         """Returns the names of all datacenters, nearest first. Raises if no catalog answers."""
-        return [each.name for each in await self._look()]
-
-    async def _look(self) -> Sequence[Datacenter]:
         found = await self._catalogs.list_datacenters()
-        self._known = {each.name.lower(): each for each in found if each.name.lower() != self._own.lower()}
-        return found
+        # The caller may use these names at once. But the answer may be older than the list of the stream, which is not sent again.
+        self._known = {**self._others(found), **self._told}
+        return [each.name for each in found]
+
+    def _others(self, datacenters: Sequence[Datacenter]) -> Mapping[str, Datacenter]:
+        return {each.name.lower(): each for each in datacenters if each.name.lower() != self._own.lower()}
 
     # The interface of a role
 
@@ -112,11 +126,8 @@ class DatacenterViews:
         return {"consul": {"known_datacenters": str(len(self._known) + 1)}}
 
     async def _poll(self) -> None:
-        pause_s = FIRST_POLL_S
-        while True:
-            try:
-                await self._look()
-                pause_s = POLL_S
-            except RostraError:
-                pass  # the last list stays valid until a catalog answers again
-            await asyncio.sleep(pause_s)
+        IS_BACKGROUND.set(True)
+        while await self._must_poll.wait():
+            with contextlib.suppress(RostraError):  # the last list stays valid until a catalog answers again
+                await self.list()
+            await asyncio.sleep(POLL_S)
