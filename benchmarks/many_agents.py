@@ -1,9 +1,14 @@
 """What thousands of client agents cost three durable servers with TLS and access control.
 
-The servers are real; ``many_agents_clients`` says what is simulated of the agents. One in ten watches three services, drawn by Zipf's law.
-The others have no requests. A change is a check of a random agent that begins or ends to fail. In the end a follower is killed and the
-others stall, while the changes go on. Then every watcher must have seen the last status of each instance. Nothing is subtracted from the
-processor times. Each step has a time limit, and a run that meets one says which.
+The servers are real; ``many_agents_clients`` says what is simulated of the agents. At first none has requests. Then one in ten watches three
+services, drawn by Zipf's law, and reads one, and the changes begin: the check of a random agent begins or ends to fail. In the end a
+follower is killed and the others stall, while the changes go on. Then every watcher must have seen the last status of each instance. Only
+the cost of one agent at rest has something subtracted. Each step has a time limit, and a run that meets one says which.
+
+The last line is the verdict. PASSED (exit code 0): after the kill, all agents had a server within 30 s, there was no election, and at most
+1 % of the reads failed; after the stall, all heard of a leader within 30 s; no watch missed a change. FAILED (1): one of these did not
+hold. STARVED (2): the same, but the simulator lacked processor time, so the run says nothing about the product.
+The limits of processor time and memory depend on the machine: a row says MISSED, and the verdict stays.
 """
 
 from __future__ import annotations
@@ -15,12 +20,13 @@ import math
 import multiprocessing
 import resource
 import signal
+import statistics
 import sys
 import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -33,7 +39,7 @@ import uvloop
 from fleet_cluster import PORTS, Fleet, running_fleet
 from fleet_load import Http, send_all
 from http_agents import Program
-from many_agents_clients import node_name, serve
+from many_agents_clients import LATE_S, node_name, serve
 from rows import Row
 
 from rostra.views.limits import DEFAULT_LIMITS
@@ -47,19 +53,28 @@ SETTLE_S: Final = DEFAULT_LIMITS.idle_after_s + 3.0
 FAILED_AFTER_S: Final = 10.0
 """When gossip would report the killed server."""
 STALL_S: Final = 3.0
-PATIENCE_S: Final = 120.0
-"""How long a step may go on without getting nearer to its end. A resting agent pauses for up to 90 s."""
+RECOVERY_S: Final = 30.0
+"""Within this time after a fault, every agent must be served again."""
+PATIENCE_S: Final = 60.0
+"""How long a step may go on without getting nearer to its end."""
 PROGRESS_S: Final = 15.0
 ROUNDS: Final = 3
 REGISTRATIONS: Final = 100
 """In each round, one after the other."""
 
 
+class Stuck(Exception):
+    """A step has not come to its end."""
+
+
 class Simulation:
-    """The servers, and the pipes to the processes of the agents. ``found`` are the results."""
+    """The servers, and the pipes to the processes of the agents. ``found`` are the results, and ``failures`` those that fail the run.
+    ``lateness_s`` is the longest delay of an event loop of the agents since the changes began."""
 
     def __init__(self, fleet: Fleet, pipes: Sequence[Connection]) -> None:
         self.found: list[Row] = []
+        self.failures: list[str] = []
+        self.lateness_s = 0.0
         self.servers = fleet.agents[:3]
         self._fleet = fleet
         self._pipes = pipes
@@ -74,7 +89,8 @@ class Simulation:
 
     def _answers(self, method: str) -> list[Any]:
         if not all(pipe.poll(PATIENCE_S) for pipe in self._pipes):
-            raise SystemExit(f"FAILED: a process of the agents did not answer {method!r} within {PATIENCE_S:g} s")
+            self.lateness_s = PATIENCE_S
+            raise Stuck(f"a process of the agents did not answer {method!r} within {PATIENCE_S:g} s")
         return [pipe.recv() for pipe in self._pipes]
 
     def total(self, method: str) -> Counter[str]:
@@ -83,10 +99,16 @@ class Simulation:
     def note(self, name: str, unit: str, ours: Sequence[float], limit: float | None = None) -> None:
         self.add(Row(name=name, unit=unit, ours=ours, more_is_better=False, limit=limit))
 
+    def require(self, name: str, unit: str, value: float, limit: float) -> None:
+        """``note`` for a result that decides the verdict."""
+        self.note(name, unit, [value], limit)
+        if value > limit:
+            self.failures.append(f"{name}: {value:.3g} {unit} (limit: {limit:g})")
+
     def add(self, row: Row) -> None:
         self.found.append(row)
         beside = f", {row.ratio:.2f} times that {row.peer}" if row.ratio else ""
-        print(f"{row.name:75} {row.value:7.1f} {row.unit}{beside}{'  MISSED' if row.is_reached is False else ''}", flush=True)
+        print(f"{row.name:75} {row.value:7.2f} {row.unit}{beside}{'  MISSED' if row.is_reached is False else ''}", flush=True)
 
     def grow(self, count: int) -> float:
         """Starts agents until there are ``count``. Returns the servers' processor time for each, with its registration."""
@@ -109,14 +131,18 @@ class Simulation:
             samples.append((sum(self._processor_s()) - before) / REGISTRATIONS * 1000)
         return samples
 
-    def busiest(self, seconds: float) -> list[float]:
-        """The share of a core that the busiest server uses, in percent."""
+    def loads(self, seconds: float) -> list[list[float]]:
+        """For each round, the share of a core that each server uses."""
         samples = []
         for _ in range(ROUNDS):
             began, before = time.monotonic(), self._processor_s()
             time.sleep(seconds / ROUNDS)
-            samples.append(max(map(float.__sub__, self._processor_s(), before)) / (time.monotonic() - began) * 100)
+            samples.append([used_s / (time.monotonic() - began) for used_s in map(float.__sub__, self._processor_s(), before)])
         return samples
+
+    def busiest(self, seconds: float) -> list[float]:
+        """The share of a core that the busiest server uses, in percent."""
+        return [max(each) * 100 for each in self.loads(seconds)]
 
     def most_mb(self) -> list[float]:
         """Anonymous resident memory of the largest server."""
@@ -147,14 +173,14 @@ class Simulation:
         return moved_s
 
     def stall(self) -> float:
-        """Stops all servers for a while. Returns the time from then until every agent has a server."""
+        """Stops all servers for a while. Returns the time from then until every agent has a new report that names a leader."""
         for server in self.servers:
             server.process.send_signal(signal.SIGSTOP)
         time.sleep(STALL_S)
         for server in self.servers:
             server.process.send_signal(signal.SIGCONT)
-        began = time.monotonic()
-        _until_none(lambda: self.total("servers")[""], "agents have no server", 0.5)
+        began, began_ms = time.monotonic(), round(time.time() * 1000)
+        _until_none(lambda: sum(self.ask("unheard", began_ms)), "agents have not heard of a leader", 0.5)
         return time.monotonic() - began
 
     def term(self) -> int:
@@ -174,6 +200,7 @@ class Simulation:
 def measure(simulation: Simulation, options: argparse.Namespace) -> None:
     simulation.new_instance_ms()  # the first calls cost more
     without = simulation.new_instance_ms()
+    own_load = statistics.median(map(sum, simulation.loads(options.seconds)))
     simulation.grow(options.few)
     name, ours = f"a new instance that nobody watches, {options.few:,} agents", simulation.new_instance_ms()
     simulation.add(Row(name=name, unit="ms", ours=ours, peers=without, peer="without agents", more_is_better=False, wanted=2))
@@ -181,22 +208,43 @@ def measure(simulation: Simulation, options: argparse.Namespace) -> None:
         f"a new agent with its registration, up to {options.agents:,}, all servers", "ms", [simulation.grow(options.agents) * 1000]
     )
     many = f"{options.agents:,} agents"
-    simulation.note(f"{many} at rest, the busiest server", "% of a core", simulation.busiest(options.seconds))
+    loads = simulation.loads(options.seconds)
+    simulation.note(f"{many} at rest, the busiest server", "% of a core", [max(each) * 100 for each in loads])
+    costs = [(sum(each) - own_load) / options.agents * 1000 for each in loads]
+    simulation.note(f"one of {many} at rest, above the load without agents", "ms a second", costs, limit=0.15)
+    simulation.ask("lateness_s")  # it does not matter how late the start was
     term = simulation.term()
+    simulation.ask("start_watching")
     simulation.ask("keep_changing", PROCESSES / CHANGES_A_SECOND)
     many += f", {CHANGES_A_SECOND} changes a second"
     time.sleep(DEFAULT_LIMITS.idle_after_s)  # as many agents begin to rest as are woken
     simulation.note(f"{many}, the busiest server", "% of a core", simulation.busiest(options.seconds), limit=50)
     simulation.note(f"{many}, the largest server", "MB", simulation.most_mb(), limit=500)
-    simulation.note(f"{options.agents:,} agents, a follower is killed: until its last agent has moved", "s", [simulation.kill_follower()])
+    before = simulation.total("reads")
+    name = f"{options.agents:,} agents, a follower is killed: until its last agent has moved"
+    simulation.require(name, "s", simulation.kill_follower(), RECOVERY_S)
+    reads = simulation.total("reads") - before
+    print(f"{reads['failed']} of {reads['all']} reads failed", flush=True)
+    simulation.require("reads that failed during the move", "%", 100 * reads["failed"] / max(1, reads["all"]), 1)
     simulation.note("then the busier of two servers", "% of a core", simulation.busiest(options.seconds), limit=50)
     simulation.note("then the larger of two servers", "MB", simulation.most_mb(), limit=500)
-    simulation.note("elections during the changes and the move", "elections", [simulation.term() - term], limit=0)
-    simulation.note(f"both are stopped for {STALL_S:g} s: until every agent has a server again", "s", [simulation.stall()])
+    simulation.require("elections during the changes and the move", "elections", simulation.term() - term, 0)
+    simulation.require(f"both are stopped for {STALL_S:g} s: until every agent has heard of a leader", "s", simulation.stall(), RECOVERY_S)
     simulation.check_watchers()
 
 
-def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> None:
+def verdict(agents: int, failures: Sequence[str], lateness_s: float) -> tuple[int, str]:
+    """The exit code and the last line."""
+    is_starved = lateness_s > LATE_S
+    simulator = f"the simulator was {'starved' if is_starved else 'not starved'}: at most {lateness_s:.2f} s late"
+    if not failures:
+        return 0, f"PASSED: {agents:,} agents came through the kill and the stall ({simulator})"
+    code, word = (2, "STARVED") if is_starved else (1, "FAILED")
+    return code, f"{word}: {'; '.join(failures)} ({simulator})"
+
+
+def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> tuple[int, str]:
+    """Returns the verdict."""
     context, pipes = multiprocessing.get_context("spawn"), []
     with ExitStack() as stack:
         for _ in range(PROCESSES):
@@ -209,10 +257,16 @@ def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> None:
         simulation = Simulation(fleet, pipes)
         try:
             measure(simulation, options)
+        except Stuck as error:
+            simulation.failures.append(str(error))
         finally:
             rows.write(options.json, simulation.found)
-            for text, count in simulation.total("troubles").most_common(10):
-                print(f"{count} times in the agents: {text}")
+        if simulation.lateness_s < PATIENCE_S:  # otherwise a process does not answer
+            with suppress(Stuck):
+                simulation.lateness_s = max(simulation.ask("lateness_s"))
+                for text, count in simulation.total("troubles").most_common(10):
+                    print(f"{count} times in the agents: {text}")
+        return verdict(options.agents, simulation.failures, simulation.lateness_s)
 
 
 def stages(agents: int) -> Iterator[tuple[str, Iterator[Http]]]:
@@ -250,7 +304,7 @@ def _until_none(count: Callable[[], int], what: str, every_s: float) -> None:
         if left < lowest:
             lowest, lowest_at = left, time.monotonic()
         elif time.monotonic() > lowest_at + PATIENCE_S:
-            raise SystemExit(f"FAILED: {left} {what}, and they have not become fewer for {PATIENCE_S:g} s")
+            raise Stuck(f"{left} {what}, and they have not become fewer for {PATIENCE_S:g} s")
         if time.monotonic() >= shown_at + PROGRESS_S:
             shown_at = time.monotonic()
             print(f"{left} {what}", flush=True)
@@ -274,8 +328,9 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary) / program.name
         with running_fleet(program, folder, options.network, partial(stages, options.agents)) as fleet:
-            run(fleet, folder, options)
-    return 0
+            code, line = run(fleet, folder, options)
+    print(line)
+    return code
 
 
 if __name__ == "__main__":
