@@ -1,7 +1,7 @@
 """What thousands of client agents cost three durable servers with TLS and access control.
 
-The servers are real; ``many_agents_clients`` says what is simulated of the agents. At first none has requests. Then one in ten watches three
-services, drawn by Zipf's law, and reads one, and the changes begin: the check of a random agent begins or ends to fail. In the end a
+The servers are real; ``many_agents_clients`` says what is simulated of the agents. At first none has requests. Then one in ten watches
+three services, drawn by Zipf's law, and reads one, and the changes begin: the check of a random agent begins or ends to fail. In the end a
 follower is killed and the others stall, while the changes go on. Then every watcher must have seen the last status of each instance. Only
 the cost of one agent at rest has something subtracted. Each step has a time limit, and a run that meets one says which.
 

@@ -1,0 +1,75 @@
+"""How a process learns of other datacenters: from its Watch stream, or by polling a server that sends no lists."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from typing import Any, cast
+
+from rostra.agent.upstream.datacenters import POLL_S, DatacenterViews
+from rostra.common.model.servers import Datacenter
+from rostra.errors import NoServers
+from rostra.views.attention import IS_BACKGROUND
+from tests.support.virtual_time import in_virtual_time
+
+OWN, FAR, NEW = Datacenter("dc1"), Datacenter("Far", ("10.0.0.2:8300",)), Datacenter("new", ("10.0.0.3:8300",))
+
+
+class Catalogs:
+    """``calls`` has, for each call, whether it was made in the background. Without ``known``, no server answers."""
+
+    def __init__(self) -> None:
+        self.known: Sequence[Datacenter] = ()
+        self.calls: list[bool] = []
+
+    async def list_datacenters(self) -> Sequence[Datacenter]:
+        self.calls.append(IS_BACKGROUND.get())
+        if not self.known:
+            raise NoServers(())
+        return self.known
+
+
+@asynccontextmanager
+async def running() -> AsyncIterator[tuple[DatacenterViews, Catalogs]]:
+    catalogs = Catalogs()
+    views = DatacenterViews("dc1", cast("Any", catalogs), cast("Any", None))
+    task = asyncio.create_task(views.run())
+    yield views, catalogs
+    assert task.cancel()
+
+
+@in_virtual_time
+async def test_lists_of_the_stream_need_no_call_and_an_unknown_list_changes_nothing() -> None:
+    async with running() as (views, catalogs):
+        await asyncio.sleep(60)
+        views.take([OWN, FAR])
+        views.take([])
+        await asyncio.sleep(60)
+        assert (views.servers("far"), views.knows("dc1"), catalogs.calls) == (FAR.servers, False, [])
+        views.take([OWN])
+        assert not views.knows("far")
+
+
+@in_virtual_time
+async def test_only_an_older_server_is_polled_and_that_in_the_background() -> None:
+    async with running() as (views, catalogs):
+        views.take([OWN, FAR])
+        views.take(None)
+        await asyncio.sleep(POLL_S / 2)
+        assert views.knows("far"), "the last list stays while no server answers"
+        catalogs.known = [OWN, NEW]
+        await asyncio.sleep(POLL_S)
+        assert (views.knows("far"), views.knows("new")) == (False, True)
+        views.take([OWN])
+        await asyncio.sleep(60)
+        assert catalogs.calls == [True, True]
+
+
+@in_virtual_time
+async def test_a_listed_datacenter_can_be_used_at_once_and_an_outdated_answer_hides_none() -> None:
+    async with running() as (views, catalogs):
+        views.take([OWN, FAR])
+        catalogs.known = [OWN, NEW]
+        assert await views.list() == ["dc1", "new"]
+        assert (views.knows("far"), views.knows("new")) == (True, True)

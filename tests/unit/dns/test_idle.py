@@ -1,0 +1,60 @@
+"""A DNS role that gets no questions leaves its views alone."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Sequence
+
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.role import DnsRole
+from rostra.errors import PermissionDenied
+from rostra.views.attention import IS_BACKGROUND
+from rostra.views.reader import Reading
+from tests.support.virtual_time import in_virtual_time
+
+from .support import Catalog
+
+
+class Guarded(Catalog):
+    """``uses`` has, for each use of the views, whether it was in the background."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.knows_token = False
+        self.uses: list[bool] = []
+
+    def peek(self, topics: Sequence[Topic]) -> Reading | None:
+        self.uses.append(IS_BACKGROUND.get())
+        return super().peek(topics)
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        self.uses.append(IS_BACKGROUND.get())
+        if not self.knows_token:
+            raise PermissionDenied("ACL not found")
+        return await super().read(topics, consistency)
+
+
+@in_virtual_time
+async def test_a_refused_token_is_tried_rarely_and_in_the_background_and_readiness_is_no_read() -> None:
+    catalog = Guarded()
+    role = DnsRole(catalog, DnsSettings(addresses=()), source=random.Random(1), knows_token=lambda: catalog.knows_token)
+    await role.start()
+    task = asyncio.create_task(role.run())
+    await asyncio.sleep(600)
+    catalog.uses.clear()
+    await asyncio.sleep(60)
+    assert not role.ready
+    assert 4 <= len(catalog.uses) <= 8
+    assert all(catalog.uses)
+    catalog.knows_token = True
+    await asyncio.sleep(15)
+    catalog.uses.clear()
+    await asyncio.sleep(60)
+    assert role.ready
+    assert catalog.uses == []
+    task.cancel()
+    await asyncio.wait([task])
+    await role.stop()
