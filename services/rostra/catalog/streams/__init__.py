@@ -1,7 +1,10 @@
 """The long-lived streams of the agents.
 
 ``servicer``        CatalogStreamService: writes, watches and barriers
+``messages``        converts between their messages and domain types
+``writes``          starts the writes that arrive on a stream
 ``newcomers``       the line in which new Watch streams wait for their Hello
+``watcher``         the state of one Watch stream
 ``watch_stream``    what one Watch stream sends, and in which order
 ``results``         the results of the writes on one stream
 ``backlog``         stops reading a stream whose answers or requests wait

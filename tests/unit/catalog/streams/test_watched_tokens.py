@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.catalog.serving import token_watches
-from rostra.catalog.streams import servicer
+from rostra.catalog.streams import messages
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import AccessKind, Link, Policy, RemoveAccess, Role, SetAccess, Token
 from rostra.common.model.consistency import Consistency
@@ -124,8 +124,8 @@ async def test_a_token_with_a_long_policy_is_found(world: World, hub: Hub) -> No
 
 
 async def test_a_stream_hears_only_of_its_own_tokens(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(servicer, "MAX_WHOLE_BYTES", 10)  # as with policies that are larger than a message
-    monkeypatch.setattr(servicer, "FRAGMENT_BYTES", 50)
+    monkeypatch.setattr(messages, "MAX_WHOLE_BYTES", 10)  # as with policies that are larger than a message
+    monkeypatch.setattr(messages, "FRAGMENT_BYTES", 50)
     first, second, third = await members(world, 3)
     async with world.streams.watch() as watch:
         await watch.send_tokens(WatchTokens({1: first.secret_id, 2: second.secret_id, 3: "unknown"}))

@@ -1,0 +1,157 @@
+"""Converts between the messages of the streams and domain types."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from typing import Any, Final, TypeVar
+
+from rostra.catalog.serving.token_watches import SendTokens
+from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed
+from rostra.common.model.changes import Command
+from rostra.common.model.commands import command_from_proto
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.history import Place
+from rostra.common.model.proto import topic_from_proto
+from rostra.common.model.topics import KEY_KINDS, Topic, TopicKind
+from rostra.common.role_clients.streams import in_groups
+from rostra.common.rpc.status import detail_from_error
+from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.telemetry.clock_check import clock_for_clients_ms
+from rostra.errors import BadRequest, NoPath
+from rostra.v1 import catalog_stream_pb2
+from rostra.views.topic_resolver import MAX_NAME
+
+MAX_WHOLE_BYTES: Final = 2 * 1024 * 1024
+"""Most bytes of entries in one message, which has at most 4 MiB. A delta has fewer (``driver.publisher``)."""
+FRAGMENT_BYTES: Final = 512 * 1024
+
+M = TypeVar("M", catalog_stream_pb2.Write, catalog_stream_pb2.Subscribe)
+
+_CONSISTENCIES: Final = {0: Consistency.DEFAULT, **{each.value: each for each in Consistency}}
+
+
+async def first_message(requests: Any) -> Any:
+    """The first message of a stream. Raises ``BadRequest`` if it is no Hello."""
+    try:
+        first = await anext(requests)
+    except StopAsyncIteration:
+        raise BadRequest("the stream ended before it began", field="hello") from None
+    if first.WhichOneof("content") != "hello":
+        raise BadRequest("the first message of a stream is Hello", field="hello")
+    return first
+
+
+async def one_by_one(
+    messages: AsyncIterator[catalog_stream_pb2.WatchRequest],
+) -> AsyncIterator[tuple[catalog_stream_pb2.WatchRequest, bool]]:
+    """The requests of a Watch stream, each with whether it came in a batch."""
+    async for message in messages:
+        if not message.HasField("batch"):
+            yield message, False
+            continue
+        time_slice = TimeSlice()
+        for request in message.batch.requests:
+            yield request, True
+            if time_slice.is_over():
+                await time_slice.next()
+
+
+def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator[catalog_stream_pb2.WatchResponse]:
+    for group in in_groups(messages):
+        if len(group) == 1 or group[0].HasField("fragment"):  # only the last fragment is small, and it begins its group
+            yield from group
+        else:
+            yield catalog_stream_pb2.WatchResponse(batch=catalog_stream_pb2.WatchResponses(responses=group))
+
+
+def apart(message: M) -> M:
+    """A copy of a part of a batch. The part itself would keep the whole batch in memory."""
+    copy = type(message)()
+    copy.CopyFrom(message)
+    return copy
+
+
+def command_of(write: catalog_stream_pb2.Write) -> tuple[Command, bytes]:
+    """The command and the request ID of a write."""
+    return command_from_proto(write.command), write.header.request_id or write.command.request_id
+
+
+def consistency_of(request: catalog_stream_pb2.Barrier | catalog_stream_pb2.GetBarrierRequest) -> Consistency:
+    try:
+        return _CONSISTENCIES[request.consistency]
+    except KeyError:
+        raise BadRequest("unknown consistency", field="consistency") from None
+
+
+def check_datacenter(named: str, own: str) -> None:
+    """Raises ``NoPath`` if a request on a stream names another datacenter."""
+    if named not in ("", own):
+        raise NoPath
+
+
+def topic_of(message: catalog_stream_pb2.Topic) -> Topic:
+    topic = topic_from_proto(message)
+    named = topic.kind not in (TopicKind.NODES, TopicKind.SERVICES, TopicKind.SESSIONS, TopicKind.QUERIES)
+    if named != bool(message.name) and topic.kind not in (TopicKind.KEYS, TopicKind.KEY_NAMES, TopicKind.ACCESS):
+        raise BadRequest("topic.name is required" if named else "topic.name must be empty for a list", field="topic.name")
+    if len(topic.name) > 2 * MAX_NAME and topic.kind not in KEY_KINDS:  # a hub sends lower case, which can double the length
+        raise BadRequest(f"topic.name is too long (limit: {2 * MAX_NAME} characters)", field="topic.name")
+    return topic
+
+
+def responses_for(
+    send: Send | SendTokens, place: Place | None, complete_contact: Callable[[catalog_stream_pb2.WatchResponse], None]
+) -> Iterable[catalog_stream_pb2.WatchResponse]:
+    """The message to send, split into fragments if it is too large. A single entry can be too large: a service has any number of checks,
+    and a summary has the tags of any number of instances."""
+    response = _response(send)
+    if place is not None:
+        response.place.index, response.place.stamp = place.index, place.stamp
+    if isinstance(send, SendContact):
+        complete_contact(response)
+    size = len(send.part.entries) if isinstance(send, SendPart) else send.size if isinstance(send, SendTokens) else 0
+    if size <= MAX_WHOLE_BYTES:
+        return (response,)
+    data = response.SerializeToString()
+    return (
+        catalog_stream_pb2.WatchResponse(
+            fragment=catalog_stream_pb2.WatchFragment(data=data[start : start + FRAGMENT_BYTES], more=start + FRAGMENT_BYTES < len(data))
+        )
+        for start in range(0, len(data), FRAGMENT_BYTES)
+    )
+
+
+def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
+    message = catalog_stream_pb2.WatchResponse()
+    match send:
+        case SendDelta():
+            message.delta.subscription, message.delta.index = send.subscription, send.delta.index
+            message.delta.hides = send.delta.hides
+            if send.also:
+                message.delta.also.extend(send.also)
+            message.delta.MergeFromString(send.delta.entries)
+        case SendPart():
+            message.snapshot.subscription, message.snapshot.index = send.subscription, send.part.index
+            message.snapshot.more, message.snapshot.visible_set = send.part.more, send.visible_set
+            message.snapshot.hides, message.snapshot.like = send.part.hides, send.like
+            message.snapshot.once, message.snapshot.receipt = send.once, send.receipt
+            message.snapshot.MergeFromString(send.part.entries)
+        case SendTokens():
+            message.tokens.CopyFrom(send.states)
+        case SendResumed():
+            message.resumed.subscription, message.resumed.index = send.subscription, send.index
+            message.resumed.once = send.once
+        case SendEnded():
+            message.ended.subscription = send.subscription
+            message.ended.error.CopyFrom(detail_from_error(send.error))
+        case SendReached():
+            message.barrier_reached.barrier, message.barrier_reached.index = send.barrier, send.index
+            if send.error is not None:
+                message.barrier_reached.error.CopyFrom(detail_from_error(send.error))
+        case SendContact(contact):
+            message.contact.known_leader, message.contact.last_contact_ms = contact.known_leader, contact.last_contact_ms
+            message.contact.applied_index = contact.applied_index
+            message.contact.leader, message.contact.leader_address = contact.leader, contact.leader_address
+            message.contact.caught_up, message.contact.next_within_ms = contact.caught_up, contact.next_within_ms
+            message.contact.clock_ms = clock_for_clients_ms()
+    return message
