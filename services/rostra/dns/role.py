@@ -23,7 +23,7 @@ from rostra.dns.recursion import make_recursion
 from rostra.dns.responder import Responder
 from rostra.dns.servicer import DnsServicer
 from rostra.errors import RostraError
-from rostra.views.attention import IS_BACKGROUND
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader
 
 _RETRY_S: Final = 0.5

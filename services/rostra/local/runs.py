@@ -22,7 +22,7 @@ from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
 from rostra.local.schedule import Schedule
-from rostra.views.attention import IS_BACKGROUND
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading
 
 log = logging.getLogger("rostra.local")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import itertools
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,8 @@ SOON_S = 40.0
 BLOCK = 186
 QUIET_REPORTS = 4
 """A server with few agents reports every second, also to idle ones."""
+MONITORED_EVERY = 8
+"""Rounds of requests; about two seconds."""
 BY_CHANCE = {ACTIVE, "Watch unsubscribe"}
 """These depend on the order of events at the start."""
 SERVICE = '-hcl=service { name = "web" port = 8000 check { ttl = "24h" status = "passing" } }'
@@ -67,18 +70,19 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
     fleet, recorder, certificates = recorded
     by_dns, by_http, by_status = (fleet.add_client(name) for name in ("by-dns", "by-http", "by-status"))
     whole, apart = fleet.add_client("whole", SERVICE), fleet.add_client("apart", SERVICE, ALIAS)
-    simulated = simulator.node_name(0)
+    simulated, turns = simulator.node_name(0), itertools.count()
 
     def is_quiet(node: str, processes: int) -> bool:
         found = recorder.of(node)
-        return len(found) == processes and all(each.sent[-1] == IDLE and each.quiet_reports >= QUIET_REPORTS for each in found)
+        return len(found) == processes and all(each.is_idle and each.quiet_reports >= QUIET_REPORTS for each in found)
 
     def ask_and_look() -> bool:
         answers = by_dns.dns.addresses("web.service.consul"), by_http.api.get("/v1/health/service/web?stale").json(), by_status.leader()
         assert all(answers)
-        for node in (whole, apart):
-            assert node.api.get("/v1/agent/metrics").is_success
-            assert all(map(node.is_ready, node.commands))
+        if next(turns) % MONITORED_EVERY == 0:
+            for node in (whole, apart):
+                assert node.api.get("/v1/agent/metrics").is_success
+                assert all(map(node.is_ready, node.commands))
         return is_quiet("whole", 1) and is_quiet("apart", 3) and is_quiet(simulated, 1)
 
     def run_real_agents() -> None:

@@ -11,7 +11,7 @@ from rostra.common.model.topics import Topic
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.role import DnsRole
 from rostra.errors import PermissionDenied
-from rostra.views.attention import IS_BACKGROUND
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reading
 from tests.support.virtual_time import in_virtual_time
 

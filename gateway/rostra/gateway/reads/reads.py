@@ -220,7 +220,8 @@ class Reads:
         return encoded
 
     def _freshness_at(self, date: bytes) -> _Freshness:
-        """Returns the same object while nothing changes that a response is made of."""
+        """Returns the same object while nothing changes that a response is made of. The date changes every second, so cached responses
+        read their views that often, which keeps the hub active."""
         changes, contact, freshness = self.reader.changes, self.reader.contact, self._freshness
         if freshness.changes != changes or freshness.contact is not contact or freshness.date is not date:
             freshness = self._freshness = _Freshness(changes, contact, date)

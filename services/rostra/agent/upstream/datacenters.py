@@ -11,7 +11,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.errors import NoPath, RostraError
-from rostra.views.attention import IS_BACKGROUND
+from rostra.views.activity import IS_BACKGROUND
 from rostra.views.hub import Hub
 from rostra.views.limited_reader import LimitedReader
 
@@ -49,6 +49,7 @@ class DatacenterViews:
         self._catalogs = catalogs
         self._make_hub = make_hub
         self._known: Mapping[str, Datacenter] = {}
+        self._taken: Sequence[Datacenter] | None = ()
         self._told: Mapping[str, Datacenter] = {}
         self._must_poll = asyncio.Event()
         self._hubs: dict[str, Hub] = {}
@@ -56,6 +57,9 @@ class DatacenterViews:
 
     def take(self, datacenters: Sequence[Datacenter] | None) -> None:
         """Takes the list of the present server. Empty: it does not know them yet, so the last list stays. None: it sends no lists."""
+        if datacenters is self._taken:
+            return
+        self._taken = datacenters
         if datacenters is None:
             self._told = {}
             self._must_poll.set()

@@ -28,6 +28,7 @@ class StatusReads(Subject):
     async def leader(self, request: Request) -> Answer:
         """The address of the leader, or an empty string if there is none."""
         other = self._other(request)
+        self._backends.reader.use()  # a client agent answers from its server's last report, and an idle one gets these rarely
         address = await self._leader_of(other) if other else await self._backends.raft.leader_address()
         return self._json(request, address)
 
