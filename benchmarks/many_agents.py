@@ -249,7 +249,7 @@ def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> tuple[int, s
     with ExitStack() as stack:
         for _ in range(PROCESSES):
             ours, theirs = context.Pipe()
-            process = context.Process(target=serve, args=(theirs, [_address(server) for server in fleet.agents[:3]], folder))
+            process = context.Process(target=serve, args=(theirs, [_address(server) for server in fleet.agents[:3]], folder, options.nice))
             process.start()
             stack.callback(process.kill)
             theirs.close()
@@ -317,6 +317,7 @@ def main() -> int:
     parser.add_argument("-few", type=int, default=1000, help="agents while the cost of a new instance is measured")
     parser.add_argument("-seconds", type=float, default=10.0, help="of each measurement of the servers' load")
     parser.add_argument("-network", default="127.31.1", help="the first three bytes of the servers' addresses")
+    parser.add_argument("-nice", type=int, default=10, help="of the agents: real ones take no cores from the servers. 0 on a busy machine")
     rows.add_option(parser)
     options = parser.parse_args()
     options.few = min(options.few, options.agents)

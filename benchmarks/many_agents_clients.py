@@ -54,8 +54,6 @@ WATCHED: Final = 3
 READ_EVERY_S: Final = 20.0
 STARTING: Final = 3
 """Agents of one process that start at the same time. More would only wait, because they share the cores with the servers."""
-NICENESS: Final = 10
-"""Real agents have cores of their own, and take none from the servers."""
 LOOK_S: Final = 0.05
 DESCRIBED: Final = 5
 """Agents that describe their process at each look. The gossip role of a real one asks for that every second."""
@@ -311,7 +309,7 @@ class Group(logging.Handler):
         return self._warnings
 
 
-def serve(pipe: Connection, servers: list[str], folder: Path) -> None:
+def serve(pipe: Connection, servers: list[str], folder: Path, niceness: int) -> None:
     """Runs a ``Group`` until the process is killed. Each message has the name of a method and its arguments, and gets the result."""
 
     async def run() -> None:
@@ -323,5 +321,5 @@ def serve(pipe: Connection, servers: list[str], folder: Path) -> None:
                 name, arguments = await asyncio.to_thread(pipe.recv)
                 pipe.send(await getattr(group, name)(*arguments))
 
-    os.nice(NICENESS)
+    os.nice(niceness)
     uvloop.run(run())
