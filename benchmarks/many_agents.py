@@ -45,7 +45,6 @@ from rows import Row
 from rostra.views.limits import DEFAULT_LIMITS
 from tests.support.consul import Agent
 
-CHANGES_A_SECOND: Final = 50
 PROCESSES: Final = 4
 """Of the agents."""
 SETTLE_S: Final = DEFAULT_LIMITS.idle_after_s + 3.0
@@ -215,8 +214,8 @@ def measure(simulation: Simulation, options: argparse.Namespace) -> None:
     simulation.ask("lateness_s")  # it does not matter how late the start was
     term = simulation.term()
     simulation.ask("start_watching")
-    simulation.ask("keep_changing", PROCESSES / CHANGES_A_SECOND)
-    many += f", {CHANGES_A_SECOND} changes a second"
+    simulation.ask("keep_changing", PROCESSES / options.changes)
+    many += f", {options.changes} changes a second"
     time.sleep(DEFAULT_LIMITS.idle_after_s)  # as many agents begin to rest as are woken
     simulation.note(f"{many}, the busiest server", "% of a core", simulation.busiest(options.seconds), limit=50)
     simulation.note(f"{many}, the largest server", "MB", simulation.most_mb(), limit=500)
@@ -264,7 +263,7 @@ def run(fleet: Fleet, folder: Path, options: argparse.Namespace) -> tuple[int, s
         if simulation.lateness_s < PATIENCE_S:  # otherwise a process does not answer
             with suppress(Stuck):
                 simulation.lateness_s = max(simulation.ask("lateness_s"))
-                for text, count in simulation.total("troubles").most_common(10):
+                for text, count in simulation.total("troubles").most_common(20):
                     print(f"{count} times in the agents: {text}")
         return verdict(options.agents, simulation.failures, simulation.lateness_s)
 
@@ -315,6 +314,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-agents", type=int, default=5000)
     parser.add_argument("-few", type=int, default=1000, help="agents while the cost of a new instance is measured")
+    parser.add_argument("-changes", type=int, default=50, help="a second")
     parser.add_argument("-seconds", type=float, default=10.0, help="of each measurement of the servers' load")
     parser.add_argument("-network", default="127.31.1", help="the first three bytes of the servers' addresses")
     parser.add_argument("-nice", type=int, default=10, help="of the agents: real ones take no cores from the servers. 0 on a busy machine")

@@ -209,7 +209,8 @@ class SimulatedAgent:
             await asyncio.sleep(self._rng.expovariate(1 / READ_EVERY_S))
             try:
                 await self._reader.read((Topic(TopicKind.SERVICE, service),), Consistency.DEFAULT)
-            except RostraError:
+            except RostraError as error:
+                logging.getLogger().warning("a read failed", extra={"reason": error})
                 self.reads["failed"] += 1
             self.reads["all"] += 1
 
