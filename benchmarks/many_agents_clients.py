@@ -220,7 +220,7 @@ class Group(logging.Handler):
 
     def __init__(self, servers: Sequence[str], folder: Path, tasks: asyncio.TaskGroup) -> None:
         super().__init__()
-        self._gossip = Gossip(servers)
+        self._gossip = Gossip(servers)  # type: ignore[abstract] # only what an agent calls by itself
         self._settings = client_settings(folder)
         self._certificates = ProcessCertificates(self._settings.tls)
         self._tasks = tasks

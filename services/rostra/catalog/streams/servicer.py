@@ -47,7 +47,7 @@ from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import TimeSlice, TurnLimit
 from rostra.errors import BadRequest, Busy, NotReady, NotServed, PermissionDenied, Resync, RostraError
-from rostra.v1 import catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
+from rostra.v1 import catalog_pb2, catalog_stream_pb2, catalog_stream_pb2_grpc, common_pb2
 from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
 
 MAX_BARRIERS: Final = 64
@@ -109,7 +109,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def tell_datacenters(self, datacenters: Sequence[Datacenter]) -> None:
         """Sends a new list of datacenters on the Watch streams that have asked for it."""
         self._datacenter_list = catalog_stream_pb2.DatacenterList(
-            known=[{"name": each.name, "servers": each.servers} for each in datacenters]
+            known=[catalog_pb2.Datacenter(name=each.name, servers=each.servers) for each in datacenters]
         )
         contact = self._contact()
         for watch in self._watches:
