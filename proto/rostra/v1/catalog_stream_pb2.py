@@ -20,17 +20,17 @@ from rostra.v1 import keys_pb2 as rostra_dot_v1_dot_keys__pb2
 from rostra.v1 import sessions_pb2 as rostra_dot_v1_dot_sessions__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1erostra/v1/catalog_stream.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x17rostra/v1/command.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x18rostra/v1/sessions.proto\"v\n\x0cWriteRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12&\n\x05\x62\x61tch\x18\x02 \x01(\x0b\x32\x15.rostra.v1.WriteBatchH\x00\x12\x10\n\x08watch_id\x18\x03 \x01(\x04\x42\t\n\x07\x63ontent\".\n\nWriteBatch\x12 \n\x06writes\x18\x01 \x03(\x0b\x32\x10.rostra.v1.Write\"\x96\x01\n\x05Write\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x06header\x18\x02 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12#\n\x07\x63ommand\x18\x03 \x01(\x0b\x32\x12.rostra.v1.Command\x12\r\n\x05token\x18\x04 \x01(\t\x12\x0e\n\x06\x63lient\x18\x05 \x01(\t\x12\r\n\x05trace\x18\x06 \x01(\t\"i\n\rWriteResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12*\n\x07results\x18\x02 \x01(\x0b\x32\x17.rostra.v1.WriteResultsH\x00\x42\t\n\x07\x63ontent\"7\n\x0cWriteResults\x12\'\n\x07results\x18\x01 \x03(\x0b\x32\x16.rostra.v1.WriteResult\"i\n\x0bWriteResult\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x12\n\nwatch_told\x18\x04 \x01(\x08\"d\n\x05Topic\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.rostra.v1.TopicKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x16\n\x0ewith_instances\x18\x03 \x01(\x08\x12\x11\n\tseparator\x18\x04 \x01(\x0c\"\xf3\x02\n\nTopicEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x1f\n\x04node\x18\x03 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12,\n\x07summary\x18\x04 \x01(\x0b\x32\x19.rostra.v1.ServiceSummaryH\x00\x12.\n\x08instance\x18\x05 \x01(\x0b\x32\x1a.rostra.v1.ServiceInstanceH\x00\x12%\n\x07service\x18\x06 \x01(\x0b\x32\x12.rostra.v1.ServiceH\x00\x12!\n\x05\x63heck\x18\x07 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12(\n\tkey_value\x18\x08 \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\t \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12&\n\x06grants\x18\n \x01(\x0b\x32\x14.rostra.v1.AclGrantsH\x00\x42\x07\n\x05value\"\xed\x03\n\x0cWatchRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12)\n\tsubscribe\x18\x02 \x01(\x0b\x32\x14.rostra.v1.SubscribeH\x00\x12-\n\x0bunsubscribe\x18\x03 \x01(\x0b\x32\x16.rostra.v1.UnsubscribeH\x00\x12%\n\x07\x62\x61rrier\x18\x04 \x01(\x0b\x32\x12.rostra.v1.BarrierH\x00\x12\x1f\n\x04pace\x18\x07 \x01(\x0b\x32\x0f.rostra.v1.PaceH\x00\x12\x11\n\x07receipt\x18\x08 \x01(\x04H\x00\x12(\n\x06tokens\x18\x14 \x01(\x0b\x32\x16.rostra.v1.WatchTokensH\x00\x12)\n\x05\x62\x61tch\x18\x1e \x01(\x0b\x32\x18.rostra.v1.WatchRequestsH\x00\x12\x10\n\x08watch_id\x18\x05 \x01(\x04\x12\"\n\x05place\x18\x06 \x01(\x0b\x32\x13.rostra.v1.LogPlace\x12\x17\n\x0fprompt_barriers\x18\n \x01(\x08\x12\x10\n\x08receipts\x18\x0b \x01(\x08\x12\x10\n\x08may_wait\x18\x0c \x01(\x08\x12\x0c\n\x04idle\x18\r \x01(\x08\x12\x13\n\x0b\x64\x61tacenters\x18\x0e \x01(\x08\x12\x0f\n\x07\x62\x61tches\x18\x1f \x01(\x08\x42\t\n\x07\x63ontent\":\n\rWatchRequests\x12)\n\x08requests\x18\x01 \x03(\x0b\x32\x17.rostra.v1.WatchRequest\"(\n\x08LogPlace\x12\r\n\x05index\x18\x01 \x01(\x04\x12\r\n\x05stamp\x18\x02 \x01(\x06\"\xcc\x01\n\tSubscribe\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\x1f\n\x05topic\x18\x02 \x01(\x0b\x32\x10.rostra.v1.Topic\x12\x14\n\x0cresume_index\x18\x03 \x01(\x04\x12\x19\n\x11resume_cluster_id\x18\x04 \x01(\t\x12\r\n\x05token\x18\x05 \x01(\t\x12\x12\n\ndatacenter\x18\x06 \x01(\t\x12\x13\n\x0bvisible_set\x18\x07 \x01(\t\x12\x11\n\tmay_share\x18\x08 \x01(\x08\x12\x0c\n\x04once\x18\x14 \x01(\x08\"#\n\x0bUnsubscribe\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\"C\n\x0bWatchTokens\x12$\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\x17.rostra.v1.WatchedToken\x12\x0e\n\x06remove\x18\x02 \x03(\x04\".\n\x0cWatchedToken\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06secret\x18\x02 \x01(\t\"S\n\x0bTokenStates\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x06states\x18\x02 \x03(\x0b\x32\x15.rostra.v1.TokenState\x12\x0e\n\x06grants\x18\x03 \x03(\x0c\"n\n\nTokenState\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06grants\x18\x02 \x01(\r\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x03 \x01(\t\x12\x1a\n\x12\x65xpiration_time_ns\x18\x04 \x01(\x03\x12\x0f\n\x07pending\x18\x05 \x01(\x08\"[\n\x07\x42\x61rrier\x12\x0f\n\x07\x62\x61rrier\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"\x1a\n\x04Pace\x12\x12\n\nlongest_ms\x18\x01 \x01(\r\"\xf8\x04\n\rWatchResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12,\n\x08snapshot\x18\x02 \x01(\x0b\x32\x18.rostra.v1.TopicSnapshotH\x00\x12&\n\x05\x64\x65lta\x18\x03 \x01(\x0b\x32\x15.rostra.v1.TopicDeltaH\x00\x12\x34\n\x0f\x62\x61rrier_reached\x18\x04 \x01(\x0b\x32\x19.rostra.v1.BarrierReachedH\x00\x12-\n\x05\x65nded\x18\x05 \x01(\x0b\x32\x1c.rostra.v1.SubscriptionEndedH\x00\x12%\n\x07\x63ontact\x18\x06 \x01(\x0b\x32\x12.rostra.v1.ContactH\x00\x12*\n\x07resumed\x18\x07 \x01(\x0b\x32\x17.rostra.v1.TopicResumedH\x00\x12,\n\x08\x66ragment\x18\x08 \x01(\x0b\x32\x18.rostra.v1.WatchFragmentH\x00\x12(\n\x06tokens\x18\x14 \x01(\x0b\x32\x16.rostra.v1.TokenStatesH\x00\x12*\n\x05\x62\x61tch\x18\x1e \x01(\x0b\x32\x19.rostra.v1.WatchResponsesH\x00\x12\"\n\x05place\x18\t \x01(\x0b\x32\x13.rostra.v1.LogPlace\x12*\n\x08relation\x18\n \x01(\x0e\x32\x18.rostra.v1.PlaceRelation\x12\x16\n\x0ewatches_tokens\x18\x15 \x01(\x08\x12.\n\x0b\x64\x61tacenters\x18\x16 \x01(\x0b\x32\x19.rostra.v1.DatacenterList\x12\x0f\n\x07\x62\x61tches\x18\x1f \x01(\x08\x42\t\n\x07\x63ontent\"6\n\x0e\x44\x61tacenterList\x12$\n\x05known\x18\x01 \x03(\x0b\x32\x15.rostra.v1.Datacenter\"=\n\x0eWatchResponses\x12+\n\tresponses\x18\x01 \x03(\x0b\x32\x18.rostra.v1.WatchResponse\"+\n\rWatchFragment\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\xbb\x01\n\rTopicSnapshot\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12&\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x15.rostra.v1.TopicEntry\x12\x0c\n\x04more\x18\x04 \x01(\x08\x12\x13\n\x0bvisible_set\x18\x05 \x01(\t\x12\r\n\x05hides\x18\x06 \x01(\x08\x12\x0c\n\x04like\x18\x07 \x01(\x04\x12\x0f\n\x07receipt\x18\x08 \x01(\x04\x12\x0c\n\x04once\x18\x14 \x01(\x08\"v\n\nTopicDelta\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12&\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x15.rostra.v1.TopicEntry\x12\r\n\x05hides\x18\x04 \x01(\x08\x12\x0c\n\x04\x61lso\x18\x05 \x03(\x04\"A\n\x0cTopicResumed\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04once\x18\x14 \x01(\x08\"P\n\x11SubscriptionEnded\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"W\n\x0e\x42\x61rrierReached\x12\x0f\n\x07\x62\x61rrier\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"R\n\x11GetBarrierRequest\x12\x10\n\x08watch_id\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\"1\n\x12GetBarrierResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04sent\x18\x02 \x01(\x04\"\xc7\x01\n\x07\x43ontact\x12\x14\n\x0cknown_leader\x18\x01 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x02 \x01(\x04\x12\x15\n\rapplied_index\x18\x03 \x01(\x04\x12\x0e\n\x06leader\x18\x04 \x01(\t\x12\x16\n\x0eleader_address\x18\x05 \x01(\t\x12\x11\n\tcaught_up\x18\x06 \x01(\x08\x12\x11\n\thindrance\x18\x07 \x01(\t\x12\x16\n\x0enext_within_ms\x18\x08 \x01(\r\x12\x10\n\x08\x63lock_ms\x18\x0c \x01(\x04*\xdb\x02\n\tTopicKind\x12\x1a\n\x16TOPIC_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10TOPIC_KIND_NODES\x10\x01\x12\x17\n\x13TOPIC_KIND_SERVICES\x10\x02\x12\x16\n\x12TOPIC_KIND_SERVICE\x10\x03\x12\x13\n\x0fTOPIC_KIND_NODE\x10\x04\x12\x15\n\x11TOPIC_KIND_CHECKS\x10\x05\x12\x12\n\x0eTOPIC_KIND_KEY\x10\x06\x12\x13\n\x0fTOPIC_KIND_KEYS\x10\x07\x12\x17\n\x13TOPIC_KIND_SESSIONS\x10\x08\x12\x15\n\x11TOPIC_KIND_ACCESS\x10\t\x12\x16\n\x12TOPIC_KIND_QUERIES\x10\n\x12\x18\n\x14TOPIC_KIND_KEY_NAMES\x10\x0b\x12\x16\n\x12TOPIC_KIND_SESSION\x10\x0c\x12\x1c\n\x18TOPIC_KIND_NODE_SESSIONS\x10\r*\x98\x01\n\rPlaceRelation\x12\x1e\n\x1aPLACE_RELATION_UNSPECIFIED\x10\x00\x12\x17\n\x13PLACE_RELATION_SAME\x10\x01\x12\x18\n\x14PLACE_RELATION_AHEAD\x10\x02\x12\x1a\n\x16PLACE_RELATION_UNKNOWN\x10\x03\x12\x18\n\x14PLACE_RELATION_OTHER\x10\x04\x32\xe1\x01\n\x14\x43\x61talogStreamService\x12>\n\x05Write\x12\x17.rostra.v1.WriteRequest\x1a\x18.rostra.v1.WriteResponse(\x01\x30\x01\x12>\n\x05Watch\x12\x17.rostra.v1.WatchRequest\x1a\x18.rostra.v1.WatchResponse(\x01\x30\x01\x12I\n\nGetBarrier\x12\x1c.rostra.v1.GetBarrierRequest\x1a\x1d.rostra.v1.GetBarrierResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1erostra/v1/catalog_stream.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x17rostra/v1/command.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x18rostra/v1/sessions.proto\"v\n\x0cWriteRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12&\n\x05\x62\x61tch\x18\x02 \x01(\x0b\x32\x15.rostra.v1.WriteBatchH\x00\x12\x10\n\x08watch_id\x18\x03 \x01(\x04\x42\t\n\x07\x63ontent\".\n\nWriteBatch\x12 \n\x06writes\x18\x01 \x03(\x0b\x32\x10.rostra.v1.Write\"\x96\x01\n\x05Write\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12(\n\x06header\x18\x02 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12#\n\x07\x63ommand\x18\x03 \x01(\x0b\x32\x12.rostra.v1.Command\x12\r\n\x05token\x18\x04 \x01(\t\x12\x0e\n\x06\x63lient\x18\x05 \x01(\t\x12\r\n\x05trace\x18\x06 \x01(\t\"i\n\rWriteResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12*\n\x07results\x18\x02 \x01(\x0b\x32\x17.rostra.v1.WriteResultsH\x00\x42\t\n\x07\x63ontent\"7\n\x0cWriteResults\x12\'\n\x07results\x18\x01 \x03(\x0b\x32\x16.rostra.v1.WriteResult\"i\n\x0bWriteResult\x12\x10\n\x08sequence\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x12\n\nwatch_told\x18\x04 \x01(\x08\"d\n\x05Topic\x12\"\n\x04kind\x18\x01 \x01(\x0e\x32\x14.rostra.v1.TopicKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x16\n\x0ewith_instances\x18\x03 \x01(\x08\x12\x11\n\tseparator\x18\x04 \x01(\x0c\"\xf3\x02\n\nTopicEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x1f\n\x04node\x18\x03 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12,\n\x07summary\x18\x04 \x01(\x0b\x32\x19.rostra.v1.ServiceSummaryH\x00\x12.\n\x08instance\x18\x05 \x01(\x0b\x32\x1a.rostra.v1.ServiceInstanceH\x00\x12%\n\x07service\x18\x06 \x01(\x0b\x32\x12.rostra.v1.ServiceH\x00\x12!\n\x05\x63heck\x18\x07 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12(\n\tkey_value\x18\x08 \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\t \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12&\n\x06grants\x18\n \x01(\x0b\x32\x14.rostra.v1.AclGrantsH\x00\x42\x07\n\x05value\"\xdf\x03\n\x0cWatchRequest\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12)\n\tsubscribe\x18\x02 \x01(\x0b\x32\x14.rostra.v1.SubscribeH\x00\x12-\n\x0bunsubscribe\x18\x03 \x01(\x0b\x32\x16.rostra.v1.UnsubscribeH\x00\x12%\n\x07\x62\x61rrier\x18\x04 \x01(\x0b\x32\x12.rostra.v1.BarrierH\x00\x12\x1f\n\x04pace\x18\x07 \x01(\x0b\x32\x0f.rostra.v1.PaceH\x00\x12\x11\n\x07receipt\x18\x08 \x01(\x04H\x00\x12(\n\x06tokens\x18\x14 \x01(\x0b\x32\x16.rostra.v1.WatchTokensH\x00\x12)\n\x05\x62\x61tch\x18\x1e \x01(\x0b\x32\x18.rostra.v1.WatchRequestsH\x00\x12\x10\n\x08watch_id\x18\x05 \x01(\x04\x12\"\n\x05place\x18\x06 \x01(\x0b\x32\x13.rostra.v1.LogPlace\x12\x17\n\x0fprompt_barriers\x18\n \x01(\x08\x12\x10\n\x08receipts\x18\x0b \x01(\x08\x12\x10\n\x08may_wait\x18\x0c \x01(\x08\x12\x13\n\x0b\x64\x61tacenters\x18\x0e \x01(\x08\x12\x0f\n\x07\x62\x61tches\x18\x1f \x01(\x08\x42\t\n\x07\x63ontent\":\n\rWatchRequests\x12)\n\x08requests\x18\x01 \x03(\x0b\x32\x17.rostra.v1.WatchRequest\"(\n\x08LogPlace\x12\r\n\x05index\x18\x01 \x01(\x04\x12\r\n\x05stamp\x18\x02 \x01(\x06\"\xcc\x01\n\tSubscribe\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\x1f\n\x05topic\x18\x02 \x01(\x0b\x32\x10.rostra.v1.Topic\x12\x14\n\x0cresume_index\x18\x03 \x01(\x04\x12\x19\n\x11resume_cluster_id\x18\x04 \x01(\t\x12\r\n\x05token\x18\x05 \x01(\t\x12\x12\n\ndatacenter\x18\x06 \x01(\t\x12\x13\n\x0bvisible_set\x18\x07 \x01(\t\x12\x11\n\tmay_share\x18\x08 \x01(\x08\x12\x0c\n\x04once\x18\x14 \x01(\x08\"#\n\x0bUnsubscribe\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\"C\n\x0bWatchTokens\x12$\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\x17.rostra.v1.WatchedToken\x12\x0e\n\x06remove\x18\x02 \x03(\x04\".\n\x0cWatchedToken\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06secret\x18\x02 \x01(\t\"S\n\x0bTokenStates\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x06states\x18\x02 \x03(\x0b\x32\x15.rostra.v1.TokenState\x12\x0e\n\x06grants\x18\x03 \x03(\x0c\"n\n\nTokenState\x12\x0e\n\x06number\x18\x01 \x01(\x04\x12\x0e\n\x06grants\x18\x02 \x01(\r\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x03 \x01(\t\x12\x1a\n\x12\x65xpiration_time_ns\x18\x04 \x01(\x03\x12\x0f\n\x07pending\x18\x05 \x01(\x08\"[\n\x07\x42\x61rrier\x12\x0f\n\x07\x62\x61rrier\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\"\x1a\n\x04Pace\x12\x12\n\nlongest_ms\x18\x01 \x01(\r\"\xf8\x04\n\rWatchResponse\x12!\n\x05hello\x18\x01 \x01(\x0b\x32\x10.rostra.v1.HelloH\x00\x12,\n\x08snapshot\x18\x02 \x01(\x0b\x32\x18.rostra.v1.TopicSnapshotH\x00\x12&\n\x05\x64\x65lta\x18\x03 \x01(\x0b\x32\x15.rostra.v1.TopicDeltaH\x00\x12\x34\n\x0f\x62\x61rrier_reached\x18\x04 \x01(\x0b\x32\x19.rostra.v1.BarrierReachedH\x00\x12-\n\x05\x65nded\x18\x05 \x01(\x0b\x32\x1c.rostra.v1.SubscriptionEndedH\x00\x12%\n\x07\x63ontact\x18\x06 \x01(\x0b\x32\x12.rostra.v1.ContactH\x00\x12*\n\x07resumed\x18\x07 \x01(\x0b\x32\x17.rostra.v1.TopicResumedH\x00\x12,\n\x08\x66ragment\x18\x08 \x01(\x0b\x32\x18.rostra.v1.WatchFragmentH\x00\x12(\n\x06tokens\x18\x14 \x01(\x0b\x32\x16.rostra.v1.TokenStatesH\x00\x12*\n\x05\x62\x61tch\x18\x1e \x01(\x0b\x32\x19.rostra.v1.WatchResponsesH\x00\x12\"\n\x05place\x18\t \x01(\x0b\x32\x13.rostra.v1.LogPlace\x12*\n\x08relation\x18\n \x01(\x0e\x32\x18.rostra.v1.PlaceRelation\x12\x16\n\x0ewatches_tokens\x18\x15 \x01(\x08\x12.\n\x0b\x64\x61tacenters\x18\x16 \x01(\x0b\x32\x19.rostra.v1.DatacenterList\x12\x0f\n\x07\x62\x61tches\x18\x1f \x01(\x08\x42\t\n\x07\x63ontent\"6\n\x0e\x44\x61tacenterList\x12$\n\x05known\x18\x01 \x03(\x0b\x32\x15.rostra.v1.Datacenter\"=\n\x0eWatchResponses\x12+\n\tresponses\x18\x01 \x03(\x0b\x32\x18.rostra.v1.WatchResponse\"+\n\rWatchFragment\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\x12\x0c\n\x04more\x18\x02 \x01(\x08\"\xbb\x01\n\rTopicSnapshot\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12&\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x15.rostra.v1.TopicEntry\x12\x0c\n\x04more\x18\x04 \x01(\x08\x12\x13\n\x0bvisible_set\x18\x05 \x01(\t\x12\r\n\x05hides\x18\x06 \x01(\x08\x12\x0c\n\x04like\x18\x07 \x01(\x04\x12\x0f\n\x07receipt\x18\x08 \x01(\x04\x12\x0c\n\x04once\x18\x14 \x01(\x08\"v\n\nTopicDelta\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12&\n\x07\x65ntries\x18\x03 \x03(\x0b\x32\x15.rostra.v1.TopicEntry\x12\r\n\x05hides\x18\x04 \x01(\x08\x12\x0c\n\x04\x61lso\x18\x05 \x03(\x04\"A\n\x0cTopicResumed\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12\x0c\n\x04once\x18\x14 \x01(\x08\"P\n\x11SubscriptionEnded\x12\x14\n\x0csubscription\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"W\n\x0e\x42\x61rrierReached\x12\x0f\n\x07\x62\x61rrier\x18\x01 \x01(\x04\x12\r\n\x05index\x18\x02 \x01(\x04\x12%\n\x05\x65rror\x18\x03 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\"R\n\x11GetBarrierRequest\x12\x10\n\x08watch_id\x18\x01 \x01(\x04\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\"1\n\x12GetBarrierResponse\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04sent\x18\x02 \x01(\x04\"\xc7\x01\n\x07\x43ontact\x12\x14\n\x0cknown_leader\x18\x01 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x02 \x01(\x04\x12\x15\n\rapplied_index\x18\x03 \x01(\x04\x12\x0e\n\x06leader\x18\x04 \x01(\t\x12\x16\n\x0eleader_address\x18\x05 \x01(\t\x12\x11\n\tcaught_up\x18\x06 \x01(\x08\x12\x11\n\thindrance\x18\x07 \x01(\t\x12\x16\n\x0enext_within_ms\x18\x08 \x01(\r\x12\x10\n\x08\x63lock_ms\x18\x0c \x01(\x04*\xdb\x02\n\tTopicKind\x12\x1a\n\x16TOPIC_KIND_UNSPECIFIED\x10\x00\x12\x14\n\x10TOPIC_KIND_NODES\x10\x01\x12\x17\n\x13TOPIC_KIND_SERVICES\x10\x02\x12\x16\n\x12TOPIC_KIND_SERVICE\x10\x03\x12\x13\n\x0fTOPIC_KIND_NODE\x10\x04\x12\x15\n\x11TOPIC_KIND_CHECKS\x10\x05\x12\x12\n\x0eTOPIC_KIND_KEY\x10\x06\x12\x13\n\x0fTOPIC_KIND_KEYS\x10\x07\x12\x17\n\x13TOPIC_KIND_SESSIONS\x10\x08\x12\x15\n\x11TOPIC_KIND_ACCESS\x10\t\x12\x16\n\x12TOPIC_KIND_QUERIES\x10\n\x12\x18\n\x14TOPIC_KIND_KEY_NAMES\x10\x0b\x12\x16\n\x12TOPIC_KIND_SESSION\x10\x0c\x12\x1c\n\x18TOPIC_KIND_NODE_SESSIONS\x10\r*\x98\x01\n\rPlaceRelation\x12\x1e\n\x1aPLACE_RELATION_UNSPECIFIED\x10\x00\x12\x17\n\x13PLACE_RELATION_SAME\x10\x01\x12\x18\n\x14PLACE_RELATION_AHEAD\x10\x02\x12\x1a\n\x16PLACE_RELATION_UNKNOWN\x10\x03\x12\x18\n\x14PLACE_RELATION_OTHER\x10\x04\x32\xe1\x01\n\x14\x43\x61talogStreamService\x12>\n\x05Write\x12\x17.rostra.v1.WriteRequest\x1a\x18.rostra.v1.WriteResponse(\x01\x30\x01\x12>\n\x05Watch\x12\x17.rostra.v1.WatchRequest\x1a\x18.rostra.v1.WatchResponse(\x01\x30\x01\x12I\n\nGetBarrier\x12\x1c.rostra.v1.GetBarrierRequest\x1a\x1d.rostra.v1.GetBarrierResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.catalog_stream_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
-  _globals['_TOPICKIND']._serialized_start=4218
-  _globals['_TOPICKIND']._serialized_end=4565
-  _globals['_PLACERELATION']._serialized_start=4568
-  _globals['_PLACERELATION']._serialized_end=4720
+  _globals['_TOPICKIND']._serialized_start=4204
+  _globals['_TOPICKIND']._serialized_end=4551
+  _globals['_PLACERELATION']._serialized_start=4554
+  _globals['_PLACERELATION']._serialized_end=4706
   _globals['_WRITEREQUEST']._serialized_start=188
   _globals['_WRITEREQUEST']._serialized_end=306
   _globals['_WRITEBATCH']._serialized_start=308
@@ -48,51 +48,51 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_TOPICENTRY']._serialized_start=883
   _globals['_TOPICENTRY']._serialized_end=1254
   _globals['_WATCHREQUEST']._serialized_start=1257
-  _globals['_WATCHREQUEST']._serialized_end=1750
-  _globals['_WATCHREQUESTS']._serialized_start=1752
-  _globals['_WATCHREQUESTS']._serialized_end=1810
-  _globals['_LOGPLACE']._serialized_start=1812
-  _globals['_LOGPLACE']._serialized_end=1852
-  _globals['_SUBSCRIBE']._serialized_start=1855
-  _globals['_SUBSCRIBE']._serialized_end=2059
-  _globals['_UNSUBSCRIBE']._serialized_start=2061
-  _globals['_UNSUBSCRIBE']._serialized_end=2096
-  _globals['_WATCHTOKENS']._serialized_start=2098
-  _globals['_WATCHTOKENS']._serialized_end=2165
-  _globals['_WATCHEDTOKEN']._serialized_start=2167
-  _globals['_WATCHEDTOKEN']._serialized_end=2213
-  _globals['_TOKENSTATES']._serialized_start=2215
-  _globals['_TOKENSTATES']._serialized_end=2298
-  _globals['_TOKENSTATE']._serialized_start=2300
-  _globals['_TOKENSTATE']._serialized_end=2410
-  _globals['_BARRIER']._serialized_start=2412
-  _globals['_BARRIER']._serialized_end=2503
-  _globals['_PACE']._serialized_start=2505
-  _globals['_PACE']._serialized_end=2531
-  _globals['_WATCHRESPONSE']._serialized_start=2534
-  _globals['_WATCHRESPONSE']._serialized_end=3166
-  _globals['_DATACENTERLIST']._serialized_start=3168
-  _globals['_DATACENTERLIST']._serialized_end=3222
-  _globals['_WATCHRESPONSES']._serialized_start=3224
-  _globals['_WATCHRESPONSES']._serialized_end=3285
-  _globals['_WATCHFRAGMENT']._serialized_start=3287
-  _globals['_WATCHFRAGMENT']._serialized_end=3330
-  _globals['_TOPICSNAPSHOT']._serialized_start=3333
-  _globals['_TOPICSNAPSHOT']._serialized_end=3520
-  _globals['_TOPICDELTA']._serialized_start=3522
-  _globals['_TOPICDELTA']._serialized_end=3640
-  _globals['_TOPICRESUMED']._serialized_start=3642
-  _globals['_TOPICRESUMED']._serialized_end=3707
-  _globals['_SUBSCRIPTIONENDED']._serialized_start=3709
-  _globals['_SUBSCRIPTIONENDED']._serialized_end=3789
-  _globals['_BARRIERREACHED']._serialized_start=3791
-  _globals['_BARRIERREACHED']._serialized_end=3878
-  _globals['_GETBARRIERREQUEST']._serialized_start=3880
-  _globals['_GETBARRIERREQUEST']._serialized_end=3962
-  _globals['_GETBARRIERRESPONSE']._serialized_start=3964
-  _globals['_GETBARRIERRESPONSE']._serialized_end=4013
-  _globals['_CONTACT']._serialized_start=4016
-  _globals['_CONTACT']._serialized_end=4215
-  _globals['_CATALOGSTREAMSERVICE']._serialized_start=4723
-  _globals['_CATALOGSTREAMSERVICE']._serialized_end=4948
+  _globals['_WATCHREQUEST']._serialized_end=1736
+  _globals['_WATCHREQUESTS']._serialized_start=1738
+  _globals['_WATCHREQUESTS']._serialized_end=1796
+  _globals['_LOGPLACE']._serialized_start=1798
+  _globals['_LOGPLACE']._serialized_end=1838
+  _globals['_SUBSCRIBE']._serialized_start=1841
+  _globals['_SUBSCRIBE']._serialized_end=2045
+  _globals['_UNSUBSCRIBE']._serialized_start=2047
+  _globals['_UNSUBSCRIBE']._serialized_end=2082
+  _globals['_WATCHTOKENS']._serialized_start=2084
+  _globals['_WATCHTOKENS']._serialized_end=2151
+  _globals['_WATCHEDTOKEN']._serialized_start=2153
+  _globals['_WATCHEDTOKEN']._serialized_end=2199
+  _globals['_TOKENSTATES']._serialized_start=2201
+  _globals['_TOKENSTATES']._serialized_end=2284
+  _globals['_TOKENSTATE']._serialized_start=2286
+  _globals['_TOKENSTATE']._serialized_end=2396
+  _globals['_BARRIER']._serialized_start=2398
+  _globals['_BARRIER']._serialized_end=2489
+  _globals['_PACE']._serialized_start=2491
+  _globals['_PACE']._serialized_end=2517
+  _globals['_WATCHRESPONSE']._serialized_start=2520
+  _globals['_WATCHRESPONSE']._serialized_end=3152
+  _globals['_DATACENTERLIST']._serialized_start=3154
+  _globals['_DATACENTERLIST']._serialized_end=3208
+  _globals['_WATCHRESPONSES']._serialized_start=3210
+  _globals['_WATCHRESPONSES']._serialized_end=3271
+  _globals['_WATCHFRAGMENT']._serialized_start=3273
+  _globals['_WATCHFRAGMENT']._serialized_end=3316
+  _globals['_TOPICSNAPSHOT']._serialized_start=3319
+  _globals['_TOPICSNAPSHOT']._serialized_end=3506
+  _globals['_TOPICDELTA']._serialized_start=3508
+  _globals['_TOPICDELTA']._serialized_end=3626
+  _globals['_TOPICRESUMED']._serialized_start=3628
+  _globals['_TOPICRESUMED']._serialized_end=3693
+  _globals['_SUBSCRIPTIONENDED']._serialized_start=3695
+  _globals['_SUBSCRIPTIONENDED']._serialized_end=3775
+  _globals['_BARRIERREACHED']._serialized_start=3777
+  _globals['_BARRIERREACHED']._serialized_end=3864
+  _globals['_GETBARRIERREQUEST']._serialized_start=3866
+  _globals['_GETBARRIERREQUEST']._serialized_end=3948
+  _globals['_GETBARRIERRESPONSE']._serialized_start=3950
+  _globals['_GETBARRIERRESPONSE']._serialized_end=3999
+  _globals['_CONTACT']._serialized_start=4002
+  _globals['_CONTACT']._serialized_end=4201
+  _globals['_CATALOGSTREAMSERVICE']._serialized_start=4709
+  _globals['_CATALOGSTREAMSERVICE']._serialized_end=4934
 # @@protoc_insertion_point(module_scope)

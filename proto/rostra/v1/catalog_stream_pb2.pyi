@@ -470,7 +470,6 @@ class WatchRequest(_message.Message):
     PROMPT_BARRIERS_FIELD_NUMBER: _builtins.int
     RECEIPTS_FIELD_NUMBER: _builtins.int
     MAY_WAIT_FIELD_NUMBER: _builtins.int
-    IDLE_FIELD_NUMBER: _builtins.int
     DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
     receipt: _builtins.int
@@ -487,8 +486,6 @@ class WatchRequest(_message.Message):
     """
     may_wait: _builtins.bool
     """With Hello: the client sets no time limit for the server's Hello, so it may have to wait in a line of new streams."""
-    idle: _builtins.bool
-    """With Hello: no request uses the client, so others in that line may go first."""
     datacenters: _builtins.bool
     """With Hello: the client wants WatchResponse.datacenters."""
     batches: _builtins.bool
@@ -543,13 +540,12 @@ class WatchRequest(_message.Message):
         prompt_barriers: _builtins.bool = ...,
         receipts: _builtins.bool = ...,
         may_wait: _builtins.bool = ...,
-        idle: _builtins.bool = ...,
         datacenters: _builtins.bool = ...,
         batches: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "content", b"content", "hello", b"hello", "pace", b"pace", "place", b"place", "receipt", b"receipt", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "idle", b"idle", "may_wait", b"may_wait", "pace", b"pace", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "may_wait", b"may_wait", "pace", b"pace", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier", "pace", "receipt", "tokens", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015

@@ -254,7 +254,7 @@ class WatchDriver:
     def new_stream(self, upstream: Upstream) -> WatchStream:
         client = self._connect(upstream)
         may_wait = not (client.is_near or self._limits.gives_up)
-        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=may_wait, is_idle=self.activity.is_idle)
+        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=may_wait)
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         self.check_cluster(upstream, stream.cluster_id)

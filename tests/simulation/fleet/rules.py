@@ -8,10 +8,10 @@ from rostra.catalog.streams.newcomers import Newcomers
 from rostra.views import failover
 from rostra.views.failover import Failover
 
-_enter, _race, _next_attempt_at = Newcomers.enter, Failover._race, Failover._next_attempt_at
+_race, _next_attempt_at = Failover._race, Failover._next_attempt_at
 
 
-async def _at_once(self, *, is_idle):
+async def _at_once(self):
     pass
 
 
@@ -28,7 +28,6 @@ def _soon_beside(self, demand):
 
 WITHOUT = {
     "line": mock.patch.object(Newcomers, "enter", _at_once),
-    "idle-last": mock.patch.object(Newcomers, "enter", lambda self, is_idle: _enter(self, is_idle=False)),
     "make-before-break": mock.patch.object(Failover, "_race", _break_before_make),
     "backoff": mock.patch.object(failover, "MAX_BACKOFF", 1),
     "spread": mock.patch.object(Failover, "_spread_s", return_value=0.0),

@@ -1,4 +1,4 @@
-"""The agents, their load, the faults, and what is measured. Agents use only the public methods of ``Hub``.
+"""The agents, their load, the faults, and what is measured.
 
 Each agent watches its own node, and rarely writes, in the background. One in ten has a blocking query, and one in twenty makes a default
 read each second. The others are idle, but for a rare default read.
@@ -28,6 +28,7 @@ from rostra.common.model.identity import Identity
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.errors import RostraError
 from rostra.views.activity import IS_BACKGROUND
+from rostra.views.failover import Reason
 from rostra.views.hub import Hub
 from rostra.views.upstreams import Upstream
 from tests.support import virtual_time
@@ -136,7 +137,8 @@ class _Agent:
 
     @property
     def is_settled(self) -> bool:
-        return self.home is not None and self.home.is_open and self.home.server.is_well
+        is_moving_by_choice = self._hub.upstream and self._hub._failover_driver.failover.reason is Reason.CHOICE
+        return self.home is not None and self.home.server.is_well and bool(self.home.is_open or is_moving_by_choice)
 
     async def run(self, within_s: float) -> None:
         await asyncio.sleep(self._rng.uniform(0, within_s))

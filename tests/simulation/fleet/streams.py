@@ -238,7 +238,7 @@ class Server(RaftNode):
 
     async def _enter(self, call: Call, opening: pb.WatchRequest) -> None:
         try:
-            await self._newcomers.enter(is_idle=opening.idle)
+            await self._newcomers.enter()
         except Busy as error:
             call.fail(rpc_from_error(error))
         else:

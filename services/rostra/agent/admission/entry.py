@@ -20,7 +20,7 @@ from typing import Final
 from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.config import Loaded, Settings
-from rostra.agent.config.machine import is_unspecified
+from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.authority import KeyPair, certify, fingerprint, first_certificate, read_public_key
 from rostra.agent.tls.connector import CertificateNames

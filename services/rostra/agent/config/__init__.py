@@ -13,7 +13,7 @@
 ``etcd``          rules for a log on etcd
 ``rules``         rules for node, domains, HTTP, server, data folder and watches
 ``network``       rules for addresses and ports
-``templates``     address templates; with ``interfaces``, their functions, and ``machine``, the addresses of this machine
+``addresses``     address templates, and the addresses of this machine
 ``tls``           rules for the ``tls`` block; ``cipher_suites`` reads its lists of cipher suites
 ``public_grpc``   rules for a gRPC port that no setting mentions
 ``access``        rules for the ``acl`` block and its old names; ``audit`` has those for the ``audit`` block

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from rostra.agent.config.access import settle_access
+from rostra.agent.config.addresses.machine import Machine, this_machine
 from rostra.agent.config.admission import settle_admission, settle_issuing
 from rostra.agent.config.audit import settle_audit
 from rostra.agent.config.console import settle_console
@@ -17,7 +18,6 @@ from rostra.agent.config.files import READERS, list_files, read_files, read_frag
 from rostra.agent.config.flags import read_flags, read_variables, split_flags, split_variables, values_of
 from rostra.agent.config.key import Value
 from rostra.agent.config.keys import FLAGS, SETTINGS
-from rostra.agent.config.machine import Machine, this_machine
 from rostra.agent.config.merged import Merged, merge
 from rostra.agent.config.network import settle_addresses
 from rostra.agent.config.public_grpc import settle_public_grpc

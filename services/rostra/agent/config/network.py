@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
 
+from rostra.agent.config.addresses.machine import Machine, is_unspecified
+from rostra.agent.config.addresses.templates import fill_in
 from rostra.agent.config.key import Key, Kind, Value
 from rostra.agent.config.keys import SETTINGS
-from rostra.agent.config.machine import Machine, is_unspecified
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
 from rostra.agent.config.settings import Settings
-from rostra.agent.config.templates import fill_in
 from rostra.agent.config.values import from_text, is_template
 from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, Ownership, has_ipv6, implies_ipv6
 from rostra.common.model.identity import Identity

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from ipaddress import ip_address
 from typing import Final
 
+from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.config.key import Value
-from rostra.agent.config.machine import is_unspecified
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
 from rostra.common.listening import ALL_IPV4, ALL_IPV6, UNIX, implies_ipv6

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import uuid
 
+from rostra.agent.config.addresses.machine import Machine
 from rostra.agent.config.etcd import is_on_etcd
 from rostra.agent.config.keys import SETTINGS
-from rostra.agent.config.machine import Machine
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics, did_you_mean
 from rostra.agent.config.roles import KEEPERS, SERVER_ROLES

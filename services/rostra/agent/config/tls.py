@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from rostra.agent.config.addresses.machine import is_local, is_unspecified
 from rostra.agent.config.cipher_suites import openssl_names
 from rostra.agent.config.keys import SETTINGS
-from rostra.agent.config.machine import is_local, is_unspecified
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
 from rostra.common.listening import UNIX

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from rostra.agent.assembly import Assembly
-from rostra.agent.config.machine import is_local, is_unspecified
+from rostra.agent.config.addresses.machine import is_local, is_unspecified
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES

@@ -33,26 +33,25 @@ class Newcomers:
 
     def __init__(self, pause: Callable[[float], Awaitable[float]] = _lateness) -> None:
         self._pause = pause
-        self._lines: dict[bool, OrderedDict[asyncio.Future[None], None]] = {False: OrderedDict(), True: OrderedDict()}
+        self._line: OrderedDict[asyncio.Future[None], None] = OrderedDict()
         self._usher: asyncio.Task[None] | None = None
 
     def __len__(self) -> int:
-        return sum(map(len, self._lines.values()))
+        return len(self._line)
 
-    async def enter(self, *, is_idle: bool) -> None:
-        """Returns when it is the caller's turn; at once if nobody has just entered. Agents that have requests go before idle ones.
-        Raises ``Busy`` if the line is full."""
+    async def enter(self) -> None:
+        """Returns when it is the caller's turn; at once if nobody has just entered. Raises ``Busy`` if the line is full."""
         if self._usher is None:
             self._usher = asyncio.create_task(self._let_in(), name="catalog: newcomers")
             return
         if len(self) >= MAX_WAITING:
             raise Busy(f"{MAX_WAITING} agents are waiting for this server")
-        turn, line = asyncio.get_running_loop().create_future(), self._lines[is_idle]
-        line[turn] = None
+        turn = asyncio.get_running_loop().create_future()
+        self._line[turn] = None
         try:
             await turn
         finally:
-            line.pop(turn, None)
+            self._line.pop(turn, None)
 
     async def _let_in(self) -> None:
         try:
@@ -62,7 +61,7 @@ class Newcomers:
                     waited_s += STEP_S + late_s
                 if not self:
                     return
-                turn, _ = (self._lines[False] or self._lines[True]).popitem(last=False)
+                turn, _ = self._line.popitem(last=False)
                 if not turn.cancelled():
                     turn.set_result(None)
         finally:

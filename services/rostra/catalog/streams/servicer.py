@@ -150,7 +150,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
                     yield answer
             return
         if opening.may_wait:
-            await self.newcomers.enter(is_idle=opening.idle)
+            await self.newcomers.enter()
         if refusal := self._access.refusal:
             if opening.hello.access:  # an older watcher would take the Hello for a welcome
                 yield catalog_stream_pb2.WatchResponse(hello=self._hello())

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rostra.agent.config import Loaded, load
-from rostra.agent.config.machine import InterfaceAddress, Machine
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.errors import ConfigError
 
 MACHINE = Machine(

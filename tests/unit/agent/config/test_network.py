@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rostra.agent.config import network
-from rostra.agent.config.machine import InterfaceAddress, Machine, is_local, is_private, this_machine
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine, is_local, is_private, this_machine
 from rostra.common.model.identity import Identity
 
 CLIENT = "-data-dir=/data"

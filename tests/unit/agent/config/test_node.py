@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from rostra.agent.config.machine import Machine
+from rostra.agent.config.addresses.machine import Machine
 
 SERVER = ("-server", "-data-dir=/data", "-bootstrap-expect=3")
 NO_FOLDER = "-data-dir: the agent needs a folder for its data: add -data-dir=FOLDER, or -dev to try it out"

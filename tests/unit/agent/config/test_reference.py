@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from rostra.agent.config import review
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
 from rostra.agent.config.key import Kind, Support
 from rostra.agent.config.keys import FLAGS, SETTINGS
-from rostra.agent.config.machine import InterfaceAddress, Machine
 
 Load = Callable[..., Any]
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from rostra.agent.config import Loaded, load
+from rostra.agent.config.addresses.machine import Machine
 from rostra.agent.config.key import Key, Kind, Support
 from rostra.agent.config.keys import DEFINITION_FIELDS, FLAGS, GROUPS, SETTINGS, VARIABLES
-from rostra.agent.config.machine import Machine
 from rostra.agent.config.rows.doors import OLD_CONSOLE_NAMES
 from rostra.agent.config.rows.security import OLD_NAMES
 from rostra.errors import ConfigError

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from rostra.agent.config.machine import IFF_BROADCAST, IFF_LOOPBACK, IFF_MULTICAST, IFF_UP, InterfaceAddress, Machine
-from rostra.agent.config.templates import fill_in
+from rostra.agent.config.addresses.machine import IFF_BROADCAST, IFF_LOOPBACK, IFF_MULTICAST, IFF_UP, InterfaceAddress, Machine
+from rostra.agent.config.addresses.templates import fill_in
 
 ETHERNET = IFF_UP | IFF_BROADCAST | IFF_MULTICAST
 MACHINE = Machine(

@@ -12,19 +12,19 @@ from rostra.errors import Busy
 from tests.support.virtual_time import in_virtual_time, slow_turns
 
 
-async def entered_after_s(line: Newcomers, *, is_idle: bool = False) -> float:
+async def entered_after_s(line: Newcomers) -> float:
     clock = asyncio.get_running_loop().time
     began = clock()
-    await line.enter(is_idle=is_idle)
+    await line.enter()
     return clock() - began
 
 
 @in_virtual_time
-async def test_a_lone_newcomer_does_not_wait_and_idle_ones_go_last() -> None:
+async def test_a_lone_newcomer_does_not_wait_and_others_enter_in_their_order() -> None:
     line = Newcomers()
     for _ in range(2):
-        waited_s = await asyncio.gather(*(entered_after_s(line, is_idle=is_idle) for is_idle in (True, True, False, True, False)))
-        assert waited_s == pytest.approx([STEP_S * place for place in (0, 3, 1, 4, 2)])
+        waited_s = await asyncio.gather(*(entered_after_s(line) for _ in range(5)))
+        assert waited_s == pytest.approx([STEP_S * place for place in range(5)])
         await asyncio.sleep(2 * STEP_S)
 
 
@@ -43,7 +43,7 @@ async def test_a_full_line_refuses_and_those_who_give_up_make_room(monkeypatch: 
     _, *waiting = (asyncio.create_task(entered_after_s(line)) for _ in range(4))
     await asyncio.sleep(0)
     with pytest.raises(Busy, match="3 agents are waiting"):
-        await line.enter(is_idle=False)
+        await line.enter()
     for task in waiting:
         task.cancel()
     await asyncio.wait(waiting)

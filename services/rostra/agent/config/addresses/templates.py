@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
-from rostra.agent.config.interfaces import functions_of
-from rostra.agent.config.machine import Machine
+from rostra.agent.config.addresses.interfaces import functions_of
+from rostra.agent.config.addresses.machine import Machine
 
 _ACTION = re.compile(r"""\{\{(?:-\s)?((?:"(?:[^"\\]|\\.)*"|`[^`]*`|[^"`}]|\}(?!\}))*?)(?:\s-)?\}\}""")
 _RANGE = re.compile(r"\{\{-?\s*range\s(.*?)(?:\s-)?\}\}(.*?)\{\{-?\s*end\s*-?\}\}", re.DOTALL)

@@ -15,7 +15,7 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.agent.config.machine import (
+from rostra.agent.config.addresses.machine import (
     IFF_BROADCAST,
     IFF_LOOPBACK,
     IFF_MULTICAST,
