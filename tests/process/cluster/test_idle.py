@@ -58,6 +58,7 @@ def recorded(tmp_path: Path, simulator: Any) -> Iterator[tuple[Fleet, Recorder, 
     fleet.network.add(server.address, server.bound, [ports.serf_lan], [ports.serf_lan])
     with recording(server.server_address, f"{server.bound}:{ports.server}", pki.work) as recorder:
         try:
+            fleet.start()
             yield fleet, recorder, pki.work
         finally:
             print(fleet.output)
@@ -86,7 +87,7 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
         return is_quiet("whole", 1) and is_quiet("apart", 3) and is_quiet(simulated, 1)
 
     def run_real_agents() -> None:
-        for node in fleet.nodes.values():
+        for node in (by_dns, by_http, by_status, whole, apart):
             for name in node.commands:
                 node.start_one(name)
         eventually(ask_and_look, SOON_S, "the agents without requests are idle, and send nothing")
