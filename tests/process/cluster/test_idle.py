@@ -90,6 +90,7 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
         for node in (by_dns, by_http, by_status, whole, apart):
             for name in node.commands:
                 node.start_one(name)
+        by_dns.wait_until_live("agent")  # a question to a closed port would wait for its timeout
         eventually(ask_and_look, SOON_S, "the agents without requests are idle, and send nothing")
         for node in (by_dns, by_http, by_status):
             eventually(lambda node=node: ask_and_look() and not recorder.of(node.node)[-1].is_idle, 5.0, f"{node.node} is active")
