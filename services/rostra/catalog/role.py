@@ -343,7 +343,7 @@ class CatalogRole:
                 "sessions": str(len(store.sessions)),
                 "published_topics": str(len(self.driver.publications)),
                 "watch_streams": str(self.stream_servicer.watch_count),
-                "resting_streams": str(self.stream_servicer.reports.resting),
+                "resting_streams": str(self.stream_servicer.reports.idle),
             },
         }
 

@@ -18,7 +18,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.common.model.consistency import Contact
-from rostra.common.role_clients.messages import REPORT_S
+from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 from rostra.common.rpc.back_off import BackOff
 from rostra.views.limits import HubLimits
 from rostra.views.near_leader import NearLeader
@@ -145,7 +145,7 @@ class Failover:
 
     def _spread_s(self, demand: Demand) -> float:
         """A server announces rare reports if it has many idle hubs. They lose it together, but must not come to the next one together."""
-        return self._lot * (self._interval_s() - REPORT_S) if demand.is_idle and not demand.waits else 0.0
+        return 1.5 * self._lot * max(0.0, self._interval_s() - IDLE_REPORT_S) if demand.is_idle and not demand.waits else 0.0
 
     def _back_off(self) -> None:
         self._backoff = min(2 * self._backoff, MAX_BACKOFF)

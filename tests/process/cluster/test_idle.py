@@ -22,8 +22,8 @@ pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
 SOON_S = 40.0
 BLOCK = 186
-QUIET_REPORTS = 4
-"""A server with few agents reports every second, also to idle ones."""
+QUIET_REPORTS = 2
+"""An idle agent gets one at once, and the next after four seconds."""
 MONITORED_EVERY = 8
 """Rounds of requests; about two seconds."""
 BY_CHANCE = {ACTIVE, "Watch unsubscribe"}

@@ -201,7 +201,7 @@ def test_the_last_server_is_used_although_it_has_no_leader_and_lags() -> None:
     assert (agent.failover.server, agent.failover.is_exhausted) == (last, True)
 
 
-@pytest.mark.parametrize(("demand", "next_within_ms", "longest_s"), [(IDLE, 10_000, 18.0), (IDLE, 0, 0.0), (ACTIVE, 10_000, 0.0)])
+@pytest.mark.parametrize(("demand", "next_within_ms", "longest_s"), [(IDLE, 10_000, 18.0), (IDLE, 4000, 0.0), (ACTIVE, 10_000, 0.0)])
 def test_idle_agents_of_a_busy_server_do_not_come_together(demand: Demand, next_within_ms: int, longest_s: float) -> None:
     waited_s = []
     for seed in range(20):

@@ -1,6 +1,6 @@
 """Decides when each Watch stream gets a report of this server's freshness (docs/design/failover.md#idle-agents).
 
-A stream gets one every second. If its watcher rests, it may get them more rarely, and each one then says when the next is due. Pure.
+A stream gets one every second. If its watcher is idle, it gets them more rarely, and each one then says when the next is due. Pure.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from rostra.common.model.consistency import Contact
 from rostra.common.model.history import MAX_STAMPS
-from rostra.common.role_clients.messages import REPORT_S
+from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 
-RESTING_RATE: Final = 50
-"""Reports a second that the resting streams share, as far as their watchers accept that. They cost about 1 % of a core."""
+IDLE_RATE: Final = 50
+"""Reports a second that the idle streams share, as far as their watchers accept that. They cost about 1 % of a core."""
 MOST_ENTRIES: Final = MAX_STAMPS // 4
 """After this many log entries a report is due in any case. It renews the watcher's place, which the server must not have forgotten."""
 
@@ -36,10 +36,10 @@ class Listener(Struct, eq=False):
 
 
 class Reports:
-    """The streams of one server. ``resting`` is the number of those whose watchers rest, as of the last ``report_due``."""
+    """The streams of one server. ``idle`` is the number of those whose watchers are idle, as of the last ``report_due``."""
 
     def __init__(self) -> None:
-        self.resting = 0
+        self.idle = 0
         self._listeners: dict[Listener, None] = {}
 
     def add(self, listener: Listener, contact: Contact) -> None:
@@ -64,8 +64,8 @@ class Reports:
 
     def report_due(self, contact: Contact, now: float) -> None:
         """Call it every ``REPORT_S``."""
-        self.resting = sum(1 for listener in self._listeners if listener.longest_ms)
-        shared_ms = 1000 * self.resting // RESTING_RATE
+        self.idle = sum(1 for listener in self._listeners if listener.longest_ms)
+        shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_RATE)
         for listener in self._listeners:
             if listener.due_at <= now or listener.due_index <= contact.applied_index:
                 interval_ms = min(shared_ms, listener.longest_ms)

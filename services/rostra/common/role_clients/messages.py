@@ -19,6 +19,8 @@ UNASKED: Final = 0
 """Barrier number 0: a progress message without a request, for the watcher's own writes."""
 REPORT_S: Final = 1.0
 """A server reports its freshness at this interval, unless a ``Pace`` permits a longer one."""
+IDLE_REPORT_S: Final = 4.0
+"""The shortest interval after a ``Pace``. A server announces a longer one if it has many idle agents."""
 ASKED_CONTACT_S: Final = 0.2
 """The interval while a barrier waits on the stream, also if the server is still looking for a leader."""
 

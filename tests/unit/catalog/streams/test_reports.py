@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from rostra.catalog.streams import reports as module
-from rostra.catalog.streams.reports import MOST_ENTRIES, RESTING_RATE, Listener, Reports
+from rostra.catalog.streams.reports import IDLE_RATE, MOST_ENTRIES, Listener, Reports
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.messages import Pace
 from rostra.common.role_clients.streams import BidiStream
@@ -31,7 +31,7 @@ def listening(reports: Reports, longest_ms: int) -> tuple[Listener, list[Contact
     return listener, told
 
 
-def with_resting(count: int) -> Reports:
+def with_idle(count: int) -> Reports:
     reports = Reports()
     for _ in range(count):
         listening(reports, 10_000)
@@ -39,10 +39,10 @@ def with_resting(count: int) -> Reports:
 
 
 @pytest.mark.parametrize(
-    ("resting", "longest_ms", "interval_s"), [(RESTING_RATE, 10_000, 1), (199, 10_000, 4), (999, 10_000, 10), (999, 0, 1)]
+    ("idle", "longest_ms", "interval_s"), [(0, 10_000, 4), (6 * IDLE_RATE - 1, 10_000, 6), (0, 1000, 1), (999, 10_000, 10), (999, 0, 1)]
 )
-def test_each_report_comes_when_it_was_announced(resting: int, longest_ms: int, interval_s: int) -> None:
-    reports = with_resting(resting)
+def test_each_report_comes_when_it_was_announced(idle: int, longest_ms: int, interval_s: int) -> None:
+    reports = with_idle(idle)
     _, told = listening(reports, longest_ms)
     times = []
     for tick in range(1, 31):
@@ -53,8 +53,8 @@ def test_each_report_comes_when_it_was_announced(resting: int, longest_ms: int, 
     assert {contact.next_within_ms or 1000 for contact in told[1:]} == {interval_s * 1000}
 
 
-def test_a_resting_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wakes() -> None:
-    reports = with_resting(999)
+def test_an_idle_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wakes() -> None:
+    reports = with_idle(999)
     listener, told = listening(reports, 10_000)
     reports.report_due(WELL, 1.0)
     told.clear()
@@ -67,21 +67,21 @@ def test_a_resting_stream_is_told_at_once_of_news_of_many_entries_and_when_it_wa
 
 
 async def test_a_pace_and_its_answer_travel_on_the_stream(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "RESTING_RATE", 1)
+    monkeypatch.setattr(module, "IDLE_RATE", 1)
     servicer = world.role.stream_servicer
     for _ in range(9):
         listening(servicer.reports, 10_000)
     async with world.streams.watch() as watch:
         for longest_ms in (5000, 0):
             await watch.send(Pace(longest_ms))
-            await until(lambda: servicer.tell_due() or servicer.reports.resting == 9 + bool(longest_ms))  # type: ignore[func-returns-value] # noqa: B023
+            await until(lambda: servicer.tell_due() or servicer.reports.idle == 9 + bool(longest_ms))  # type: ignore[func-returns-value] # noqa: B023
             while not isinstance(contact := await watch.receive(), Contact) or contact.next_within_ms != longest_ms:
                 pass
 
 
-async def test_an_agent_of_version_0_2_gets_every_report_beside_resting_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_an_agent_of_version_0_2_gets_every_report_beside_idle_ones(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its opening has only a Hello, and it never sends a pace."""
-    monkeypatch.setattr(module, "RESTING_RATE", 1)
+    monkeypatch.setattr(module, "IDLE_RATE", 1)
     reports = world.role.stream_servicer.reports
     (_, rare), *_ = (listening(reports, 10_000) for _ in range(9))
     hello = make_hello(IDENTITY, "gateway")
