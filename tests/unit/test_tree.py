@@ -20,7 +20,7 @@ MAX_MODULES = 25
 """In one folder of a service or of the gateway."""
 CORES = {
     "common": "access/* filters/* backup/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates",
-    "views": "barriers failover near_leader rebalance view",
+    "views": "barriers failover preference view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "

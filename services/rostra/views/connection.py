@@ -15,7 +15,7 @@ T = TypeVar("T")
 
 WHY: Final = {
     Reason.ENDED: "the stream of the server has ended",
-    Reason.CHOICE: "another server is the leader, or new",
+    Reason.CHOICE: "another server is preferred",
     Reason.LATE: "the server did not answer in time",
     Reason.BEHIND: "the server has no contact with a leader",
     Reason.SILENT: "the server fell silent (i/o timeout)",
@@ -34,23 +34,21 @@ class Connection:
     async def follow(self, answer: Awaitable[T], ends_at: Reason, repeatable_until: float = -math.inf) -> T:
         """Returns the answer of a call. Raises ``Unavailable`` if the hub leaves the server for the reason ``ends_at`` or a higher one, or
         for any reason before ``repeatable_until``. A paused server keeps its connections, so the call would not end by itself."""
+        timeout = asyncio.timeout(None)
         try:
-            async with asyncio.timeout(None) as limit:
-                self._calls[limit] = (ends_at, repeatable_until)
+            async with timeout:
+                self._calls[timeout] = (ends_at, repeatable_until)
                 if self._reason is not None:
                     self.end(self._reason)
-                try:
-                    return await answer
-                finally:
-                    self._calls.pop(limit, None)
+                return await answer
         except TimeoutError:
-            if self._reason is None or not limit.expired():
-                raise
-            raise Unavailable(WHY[self._reason]) from None
+            raise Unavailable(WHY[Reason.SILENT if self._reason is None else self._reason]) from None
+        finally:
+            self._calls.pop(timeout, None)
 
     def end(self, reason: Reason) -> None:
         self._reason, now = reason, asyncio.get_running_loop().time()
-        for limit, (ends_at, repeatable_until) in tuple(self._calls.items()):
+        for timeout, (ends_at, repeatable_until) in tuple(self._calls.items()):
             if reason >= ends_at or now < repeatable_until:
-                del self._calls[limit]
-                limit.reschedule(now)
+                del self._calls[timeout]
+                timeout.reschedule(now)

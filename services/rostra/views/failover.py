@@ -21,25 +21,16 @@ from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.messages import IDLE_REPORT_S, REPORT_S
 from rostra.common.rpc.back_off import BackOff
 from rostra.views.limits import HubLimits
-from rostra.views.near_leader import NearLeader
-from rostra.views.rebalance import Rebalance
+from rostra.views.preference import Preference
 
 MAX_BACKOFF: Final = 4
 """The timeout doubles with each doubt, up to this factor. A request then still reaches two other servers within the hold time."""
 
 
 class Reason(enum.IntEnum):
-    """Why a hub leaves its server. The higher, the less a call to that server is worth waiting for."""
+    """Why a hub leaves its server; ``connection`` has the words. The higher, the less a call to that server is worth waiting for."""
 
-    ENDED = 1
-    """The stream has ended."""
-    CHOICE = 2
-    """Another server is the leader, or new."""
-    LATE = 3
-    """It does not answer a barrier or a write."""
-    BEHIND = 4
-    """It has no contact with a leader."""
-    SILENT = 5
+    ENDED, CHOICE, LATE, BEHIND, SILENT = range(5)
 
 
 class Demand(Struct, frozen=True):
@@ -77,19 +68,13 @@ class Failover:
         self.reason = Reason.ENDED
         self.is_lost = self.is_exhausted = self.has_choice = False
         self.heard_at = 0.0
-        self._limits = limits
-        self._rng = rng
-        self._lot = rng.random()
-        self._retry = BackOff(rng)
-        self._rebalance = Rebalance(rng, limits.rebalance_s)
-        self._near_leader = NearLeader(rng, limits.leader_seats, limits.rebalance_s)
-        self._report = Contact()
-        self.moved_at = self._active_at = self._doubted_at = self._pause_until = self._round_ended_at = -math.inf
-        self._behind_at = math.inf
-        self._backoff = 1
+        self.moved_at = self._active_at = self._doubted_at = self._well_at = self._pause_until = self._round_ended_at = -math.inf
+        self._limits, self._lot = limits, rng.random()
+        self._retry, self._backoff = BackOff(rng), 1
+        self._preference, self._chosen = Preference(limits, rng), ""
+        self._report, self._behind_at = Contact(), math.inf
         self._tried: set[str] = set()
         self._used_at: dict[str, float] = {}
-        self._chosen = ""
 
     def reported(self, report: Contact, now: float, *, is_hindered: bool = False) -> bool:
         """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
@@ -178,13 +163,14 @@ class Failover:
         self.attempts.pop(address, None)
         self._tried.add(address)
         self._used_at[address] = now
-        self._near_leader.lost(address, now)
+        self._preference.lost(address, now)
 
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Nothing is in doubt. Only a move by choice may be attempted."""
-        if self.attempts.keys() - {self._chosen}:  # the server was slow, not dead
+        if self.attempts and self._doubted_at > self._well_at:  # the server was slow, not dead
             self.attempts = {}
             self._back_off()
+        self._well_at = now
         if self._behind_at < math.inf:
             return
         if now > self._doubted_at + REPORT_S:
@@ -193,23 +179,15 @@ class Failover:
         self.is_exhausted, self._round_ended_at = False, -math.inf
         if now > self._doubted_at + MAX_BACKOFF * self._limits.max_lag_s:
             self._backoff = 1
-        attempt = self.attempts.get(self._chosen)
-        if attempt is None:
-            self._chosen = self._choose(now, addresses, population) if demand.may_choose else ""
-            if self._chosen:
+        if (attempt := self.attempts.get(self._chosen)) is None:
+            self._chosen = self._preference.wanted(now, addresses, self._report.leader_address, population)
+            if demand.may_choose and self._chosen not in ("", self.server):
                 self.attempts[self._chosen] = Attempt(now)
         elif attempt.is_fresh:
             self.reason = Reason.CHOICE
             self._move(self._chosen, now)
         elif attempt.applied_index is not None:
             self._drop(self._chosen, now)
-
-    def _choose(self, now: float, addresses: Sequence[str], population: int) -> str:
-        newcomer = self._rebalance.choose_server(addresses, self.server, now)
-        leader = self._report.leader_address
-        if leader in addresses and self._near_leader.has_seat(population):
-            return self._near_leader.choose_server(leader, addresses, self.server, population, now)
-        return newcomer
 
     def _race(self, now: float, addresses: Sequence[str], demand: Demand) -> float:
         """There is no server, or it is in doubt. Returns the time of the next step."""
@@ -220,10 +198,9 @@ class Failover:
             return now
         if now < (next_at := self._next_attempt_at(demand)):
             return next_at
-        self._used_at = {address: self._used_at.get(address) or -self._rng.random() for address in addresses}
-        untried = [each for each in addresses if each != self.server and each not in self.attempts and each not in self._tried]
-        if untried:
-            address = min(untried, key=self._used_at.__getitem__)
+        self._used_at = {address: self._used_at.get(address, -math.inf) for address in addresses}
+        if untried := set(addresses) - {self.server, *self.attempts, *self._tried}:
+            address = min(untried, key=lambda each: (self._used_at[each], self._preference.rank(each)))
             self.attempts[address], self._used_at[address] = Attempt(now), now
             return self._next_attempt_at(demand)
         has_news = bool(self._tried or self.attempts.keys() - self._pending())
@@ -261,5 +238,5 @@ class Failover:
         self.is_exhausted &= not is_fresh
         self.server, self.attempts, self.is_lost = address, {}, False
         self.heard_at = self.moved_at = now
-        self._behind_at, self._chosen = math.inf if is_fresh else now, ""
+        self._behind_at = math.inf if is_fresh else now
         self._tried.clear()

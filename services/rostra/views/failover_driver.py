@@ -57,12 +57,11 @@ class FailoverDriver:
         self._due = asyncio.Event()
         self._due_at = 0.0
         self._connected = asyncio.Event()
-        self._tasks: dict[str, asyncio.Task[None]] = {}
-        self._ending: set[asyncio.Task[None]] = set()
-        self._offers: dict[str, asyncio.Event] = {}
+        self._streams: dict[str, tuple[asyncio.Task[None], asyncio.Event]] = {}
+        """The task for each server, and the event that lets it use its stream."""
+        self._tasks: set[asyncio.Task[None]] = set()
         self._one_at_a_time = asyncio.Lock()
         self._served: tuple[Upstream, WatchStream] | None = None
-        self._crash: BaseException | None = None
 
     def wake(self) -> None:
         """Asks for a step, because something has happened."""
@@ -83,55 +82,45 @@ class FailoverDriver:
         """Runs until cancelled."""
         loop = asyncio.get_running_loop()
         try:
-            while self._crash is None:
+            while True:
                 self._due.clear()
                 self.failover.delayed(self._due_at, loop.time())
                 self._due_at = self._step(loop.time()) + 0.001  # a timer may be early by the clock's resolution
                 timer = loop.call_at(self._due_at, self._due.set)
-                try:
-                    await self._due.wait()
-                finally:
-                    timer.cancel()
-            raise self._crash
+                await self._due.wait()
+                timer.cancel()
         finally:
-            for address in tuple(self._tasks):
-                self._cancel(address)
-            if self._ending:
-                await asyncio.wait(self._ending)
+            for task in self._tasks:
+                task.cancel()
+            await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _step(self, now: float) -> float:
         failover, demand = self.failover, self._watcher.demand(now)
         candidates = {candidate.address: candidate for candidate in self._upstreams.candidates()}
         next_at = failover.step(now, tuple(candidates), self._upstreams.population(), demand)
-        for address in self._tasks.keys() - {failover.server, *failover.attempts}:
-            self._cancel(address)
-        for address in failover.attempts.keys() - self._tasks.keys():
-            task = self._tasks[address] = asyncio.create_task(self._attempt(candidates[address]), name="views: watch stream")
-            task.add_done_callback(self._ended)
+        for task in [task for task in self._tasks if task.done()]:
+            self._tasks.remove(task)
+            if not task.cancelled():
+                task.result()  # a fault of this program ends the hub
+        for address in self._streams.keys() - {failover.server, *failover.attempts}:
+            self._streams.pop(address)[0].cancel()
+        for address in failover.attempts.keys() - self._streams.keys():
+            task = asyncio.create_task(self._attempt(candidates[address], chosen := asyncio.Event()), name="views: watch stream")
+            task.add_done_callback(lambda _: self.wake())
+            self._tasks.add(task)
+            self._streams[address] = (task, chosen)
             self.causes.begin(address)
-        if offer := self._offers.pop(failover.server, None):
-            offer.set()
+        if failover.server:
+            self._streams[failover.server][1].set()
         if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
             self._connect(None if failover.is_lost else self._served, Reason.SILENT)
         self.is_alarmed = bool(failover.attempts) or failover.is_lost
         # Requests and gossip do not wake this driver, so it ticks. An idle hub that has a server needs neither.
         return next_at if demand.is_idle and not demand.waits and failover.server else min(next_at, now + self._tick_s)
 
-    def _cancel(self, address: str) -> None:
-        task = self._tasks.pop(address)
-        self._offers.pop(address, None)
-        self._ending.add(task)
-        task.cancel()
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._ending.discard(task)
-        if not task.cancelled() and task.exception() is not None:
-            self._crash = task.exception()
-            self.wake()
-
-    async def _attempt(self, upstream: Upstream) -> None:
+    async def _attempt(self, upstream: Upstream, chosen: asyncio.Event) -> None:
         """Opens a stream, waits until its server is chosen, and lets the watcher use it."""
-        address, was_used = upstream.address, False
+        address = upstream.address
         try:
             async with self._watcher.new_stream(upstream) as stream:
                 self._watcher.accept(upstream, stream)
@@ -141,16 +130,19 @@ class FailoverDriver:
                 if stream.hindrance or not report.known_leader:
                     self.causes.note(address, NotServed(stream.hindrance) if stream.hindrance else NoLeader())
                 self.failover.answered(address, report, is_hindered=bool(stream.hindrance))
-                offer = self._offers[address] = asyncio.Event()
                 self.wake()
-                await offer.wait()
+                await chosen.wait()
                 async with self._one_at_a_time:
-                    was_used = True
                     await self._serve(upstream, stream, first)
         except RostraError as error:
-            if self._tasks.get(address) is asyncio.current_task():
-                del self._tasks[address]
-                self._failed(upstream, error, was_used=was_used)
+            if self._streams.get(address) == (asyncio.current_task(), chosen):
+                del self._streams[address]
+                self.failover.failed(address, asyncio.get_running_loop().time())
+                # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
+                level, event = (logging.INFO, "catalog lost") if chosen.is_set() else (logging.DEBUG, "catalog not reached")
+                self._count_loss(level, event, {"upstream": address, "error": str(error)})
+                refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
+                self.causes.note(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
 
     async def _serve(self, upstream: Upstream, stream: WatchStream, first: Sequence[WatchEvent]) -> None:
         log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
@@ -162,9 +154,8 @@ class FailoverDriver:
         except asyncio.CancelledError:
             if self.failover.server not in ("", upstream.address):
                 reason = self.failover.reason
-                self._count_loss()
                 metrics.MOVES.labels(reason.name.lower()).inc()
-                log.info("catalog left", extra={"upstream": upstream.address, "reason": WHY[reason]})
+                self._count_loss(logging.INFO, "catalog left", {"upstream": upstream.address, "reason": WHY[reason]})
             raise
         finally:
             self._served = None
@@ -185,17 +176,7 @@ class FailoverDriver:
             self._connected.clear()
         self._watcher.connection_changed()
 
-    def _failed(self, upstream: Upstream, error: RostraError, *, was_used: bool) -> None:
-        self._count_loss()
-        # Only the first failure is logged at INFO, because further attempts follow too quickly to report each one to an operator.
-        level, event = (logging.INFO, "catalog lost") if was_used else (logging.DEBUG, "catalog not reached")
-        log.log(level, event, extra={"upstream": upstream.address, "error": str(error)})
-        refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
-        cause = NotConnected(upstream.address, refusal) if refusal and isinstance(error, NotConnected) else error
-        self.causes.note(upstream.address, cause)
-        self.failover.failed(upstream.address, asyncio.get_running_loop().time())
-        self.wake()
-
-    def _count_loss(self) -> None:
+    def _count_loss(self, level: int, event: str, about: dict[str, str]) -> None:
+        log.log(level, event, extra=about)
         metrics.RECONNECTS.labels("watch").inc()
         self.reconnects += 1

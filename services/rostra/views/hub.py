@@ -126,7 +126,7 @@ class Hub:
         self.population = upstreams.population
         rng = rng or random.Random()
         self._watch_driver = WatchDriver(upstreams, connect, hold_s=hold_s, limits=limits, rng=rng)
-        self._write_driver = WriteDriver(connect, self._watch_driver, limits=limits, rng=rng)
+        self._write_driver = WriteDriver(connect, self._watch_driver, rng)
         self._subscriptions = self._watch_driver.subscriptions
         self._failover_driver = self._watch_driver.driver
         self._activity = self._watch_driver.activity

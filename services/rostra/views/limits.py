@@ -29,7 +29,7 @@ class HubLimits(Struct, frozen=True):
     """Longest time between two reports that an idle hub accepts. After a longer time gRPC would send a ping instead."""
 
     rebalance_s: float = 10.0
-    """When a server is added, the processes that move to it do so within this time."""
+    """Processes move to a new server, or to a new leader, within this time."""
 
     leader_seats: int = 32
     """About this many processes of a fleet connect to the leader, in addition to its normal share. Their default reads and writes take one

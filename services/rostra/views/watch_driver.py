@@ -88,7 +88,7 @@ class WatchDriver:
         self.driver = FailoverDriver(upstreams, self, limits, rng)
         self._failover = self.driver.failover
         self.activity = Activity(limits.idle_after_s, self._activity_changed)
-        self.writes: Writes[Any, Any] = Writes(0)
+        self.writes: Writes[Any, Any] = Writes(limits.max_pending_writes)
         """The pending writes, which wait for the same server."""
         self._waiting_at = math.inf
         self._pace_ms = 0

@@ -24,7 +24,6 @@ from rostra.errors import NoLeader, NotReady, RostraError, Unavailable
 from rostra.views import metrics
 from rostra.views.connection import Connection
 from rostra.views.failover import Reason
-from rostra.views.limits import HubLimits
 from rostra.views.upstreams import Upstream
 from rostra.views.watch_driver import WatchDriver
 from rostra.views.writes import Decided, PendingWrite, Writes
@@ -45,18 +44,10 @@ WriteFuture = asyncio.Future[AppliedWrite]
 class WriteDriver:
     """The Write stream. ``connect`` creates the client for an upstream."""
 
-    def __init__(
-        self,
-        connect: Callable[[Upstream], CatalogStreamClient],
-        watch_driver: WatchDriver,
-        *,
-        limits: HubLimits,
-        rng: random.Random,
-    ) -> None:
+    def __init__(self, connect: Callable[[Upstream], CatalogStreamClient], watch_driver: WatchDriver, rng: random.Random) -> None:
         self._connect = connect
         self._watch_driver = watch_driver
-        self._writes: Writes[EncodedCommand, WriteFuture] = Writes(limits.max_pending_writes)
-        watch_driver.writes = self._writes
+        self._writes: Writes[EncodedCommand, WriteFuture] = watch_driver.writes
         self._deadlines: Deadlines[PendingWrite[EncodedCommand, WriteFuture]] = Deadlines(self._expire)
         self._back_off = BackOff(rng)
         self._to_send = asyncio.Event()
