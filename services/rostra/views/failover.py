@@ -143,13 +143,9 @@ class Failover:
         """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         silent_at += self._timeout_s(demand) * self._backoff + self._spread_s(demand)
-        if silent_at <= now:
-            return silent_at, Reason.SILENT
-        return min(
-            (silent_at, Reason.SILENT),
-            (self._behind_at + self._spread_s(demand), Reason.BEHIND),
-            (max(demand.oldest_at, self.moved_at) + self._limits.election_s, Reason.LATE),
-        )
+        behind_at, late_at = self._behind_at + self._spread_s(demand), max(demand.oldest_at, self.moved_at) + self._limits.election_s
+        first = min((silent_at, Reason.SILENT), (behind_at, Reason.BEHIND), (late_at, Reason.LATE))
+        return (silent_at, Reason.SILENT) if silent_at <= now else first
 
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
         """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""

@@ -5,12 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Sequence
 from typing import Protocol
 
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
-from rostra.common.role_clients.messages import WatchEvent
 from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
 from rostra.views import metrics
 from rostra.views.causes import Causes
@@ -33,8 +31,8 @@ class Watcher(Protocol):
         """Raises if the server, which has said Hello, must not be used."""
         ...
 
-    async def serve(self, upstream: Upstream, stream: WatchStream, first: Sequence[WatchEvent]) -> None:
-        """Uses the stream until it fails or is cancelled. ``first`` are the events that were read from it already."""
+    async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
+        """Uses the stream until it fails or is cancelled. ``report`` is its first event."""
         ...
 
     def connection_changed(self) -> None: ...
@@ -124,16 +122,15 @@ class FailoverDriver:
         try:
             async with self._watcher.new_stream(upstream) as stream:
                 self._watcher.accept(upstream, stream)
-                first = [await stream.receive()]
-                while not isinstance(report := first[-1], Contact):
-                    first.append(await stream.receive())
+                if not isinstance(report := await stream.receive(), Contact):
+                    raise Unavailable("the server began without a report")
                 if stream.hindrance or not report.known_leader:
                     self.causes.note(address, NotServed(stream.hindrance) if stream.hindrance else NoLeader())
                 self.failover.answered(address, report, is_hindered=bool(stream.hindrance))
                 self.wake()
                 await chosen.wait()
                 async with self._one_at_a_time:
-                    await self._serve(upstream, stream, first)
+                    await self._serve(upstream, stream, report)
         except RostraError as error:
             if self._streams.get(address) == (asyncio.current_task(), chosen):
                 del self._streams[address]
@@ -144,13 +141,13 @@ class FailoverDriver:
                 refusal = getattr(upstream.channel, "refusal", "")  # a channel with TLS finds out more than gRPC says
                 self.causes.note(address, NotConnected(address, refusal) if refusal and isinstance(error, NotConnected) else error)
 
-    async def _serve(self, upstream: Upstream, stream: WatchStream, first: Sequence[WatchEvent]) -> None:
+    async def _serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         log.info("catalog found", extra={"upstream": upstream.address, "cluster_id": stream.cluster_id})
         self._served = (upstream, stream)
         self._connect(self._served, Reason.ENDED)
         reason = Reason.ENDED
         try:
-            await self._watcher.serve(upstream, stream, first)
+            await self._watcher.serve(upstream, stream, report)
         except asyncio.CancelledError:
             if self.failover.server not in ("", upstream.address):
                 reason = self.failover.reason

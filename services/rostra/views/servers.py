@@ -53,10 +53,13 @@ class Servers(ServerChoice):
         """Whether the views have a catalog."""
         return self._views.connection is not None
 
-    async def connection(self) -> Connection:
+    async def connection(self, end: float | None = None) -> Connection:
         """Waits for a catalog, as every write does, because an agent that has just started has none yet."""
         self._views.use()
-        return self._views.connection or await self._connection_by(asyncio.get_running_loop().time() + self.hold_s)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(end or asyncio.get_running_loop().time() + self.hold_s):
+                return await self._views.connected()
+        raise self._views.no_leader_error()
 
     async def ask(self, attempt: Attempt[T], repeat: Repeat) -> T:
         """Makes attempts until a catalog answers, up to the hold time: the views move to another one if theirs stops."""
@@ -77,7 +80,7 @@ class Servers(ServerChoice):
         back_off, may_be_done = None, False
         try:
             while True:
-                connection = self._views.connection or await self._connection_by(end)
+                connection = self._views.connection or await self.connection(end)
                 try:
                     answer = attempt(connection.upstream.channel, end - clock())
                     if repeat is Repeat.NEVER:  # any result is better than an unknown outcome
@@ -114,13 +117,6 @@ class Servers(ServerChoice):
         with contextlib.suppress(TimeoutError, RostraError):
             async with asyncio.timeout_at(end):
                 await asyncio.shield(self._views.barrier(Consistency.DEFAULT))
-
-    async def _connection_by(self, end: float) -> Connection:
-        try:
-            async with asyncio.timeout_at(end):
-                return await self._views.connected()
-        except TimeoutError:
-            raise self._views.no_leader_error() from None
 
 
 async def ask_in_turn(servers: Iterable[Server], ask: Callable[[Server], Awaitable[T]], no_servers: RostraError) -> T:

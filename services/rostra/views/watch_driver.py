@@ -110,7 +110,6 @@ class WatchDriver:
         """The last topic that came in several parts since a barrier was reached. Only a server of version 0.2 waits for it."""
         self._contact = Contact()
         self._clock_check = ClockCheck(CLIENT_PATIENCE_S)
-        self._opened_at = 0.0
         self._to_send = asyncio.Event()
         self._receipts: list[Receipt] = []
         self._expiry: asyncio.TimerHandle | None = None
@@ -245,7 +244,7 @@ class WatchDriver:
             tally.show()
         oldest_at = self.writes.oldest_at
         if not self.subscriptions.lists_live:  # barriers are not sent yet, but the server is sending
-            asked_at = self._opened_at if depth else None
+            asked_at = self._failover.moved_at if depth else None
         elif deadline is not None:
             oldest_at = min(oldest_at, deadline - self._hold_s)
         may_choose = len(self.subscriptions) <= self._limits.max_topics
@@ -268,12 +267,11 @@ class WatchDriver:
         else:
             self.tokens.server_found()
 
-    async def serve(self, upstream: Upstream, stream: WatchStream, first: Sequence[WatchEvent]) -> None:
+    async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         try:
             self._open(stream, upstream)
-            for event in first:
-                self._hear(stream, upstream, event)
-            await run_until_first_ends(views_watch_receiver=self._receive(stream, upstream), views_watch_sender=self._send(stream))
+            self._contact = replace(report, caught_up=report.caught_up or self._contact.caught_up)
+            await run_until_first_ends(views_watch_receiver=self._receive(stream, upstream, report), views_watch_sender=self._send(stream))
         finally:
             self._close()
 
@@ -288,7 +286,7 @@ class WatchDriver:
         if not stream.batches:
             self.subscriptions.widen()
             self.settle()
-        self._stream, self._pace_ms, self._opened_at = stream, 0, self._loop.time()
+        self._stream, self._pace_ms = stream, 0
         self._to_send.set()
 
     def _drop_views(self, address: str, *, was_put_back: bool) -> None:
@@ -375,29 +373,27 @@ class WatchDriver:
             if self.subscriptions.history.awaited:
                 self._probe()  # the answer tells whether the server lags, or its log was put back
 
-    async def _receive(self, stream: WatchStream, upstream: Upstream) -> None:
+    async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
-            self._hear(stream, upstream, await stream.receive())
+            self._failover.heard_at = self._loop.time()
+            if self.driver.is_alarmed:
+                self.driver.wake()
+            self.subscriptions.history.reached(stream.place)
+            if isinstance(event, Contact):
+                self._reported(stream, upstream, event)
+            else:
+                self._take(event)
+            self.settle()
+            if stream.is_near and len(self.applied):
+                self.update_applied()
+            event = await stream.receive()
 
-    def _hear(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
-        self._failover.heard_at = self._loop.time()
-        if self.driver.is_alarmed:
-            self.driver.wake()
-        self.subscriptions.history.reached(stream.place)
-        if self.subscriptions.has_requests:  # questions wait for a server that lags
-            self._to_send.set()
-        self._take(stream, upstream, event)
-        if stream.is_near and len(self.applied):
-            self.update_applied()
-
-    def _take(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
+    def _take(self, event: Delta | BarrierAnswer | SnapshotPart | Resumed | TokenStates | Ended) -> None:
         match event:
             case Delta():
                 self._came_live(self.subscriptions.delta(event))
             case BarrierAnswer():
                 self._answered(event)
-            case Contact():
-                self._reported(stream, upstream, event)
             case SnapshotPart():
                 if event.receipt:
                     self._receipts.append(Receipt(event.receipt))
@@ -415,7 +411,6 @@ class WatchDriver:
                 self.tokens.told(event)
             case Ended():
                 self._ended(event)
-        self.settle()
 
     def settle(self) -> None:
         """Does what the last call of ``subscriptions`` has left for the driver."""
