@@ -46,7 +46,7 @@ def test_a_fleet_settles_when_its_servers_return() -> None:
 @pytest.mark.parametrize("rule", WITHOUT)
 def test_a_fleet_fails_without_the_rule(rule: str) -> None:
     """With it, each of these scenarios is good."""
-    scenario = {"line": KILL, "spread": KILL, "one-attempt": START}.get(rule, HANG)
+    scenario = {"spread": KILL, "one-attempt": START}.get(rule, HANG)
     assert not is_good(simulate(replace(scenario, without=rule)))
 
 
