@@ -153,7 +153,8 @@ class Simulation:
         """Returns the time until every agent has another server."""
         killed = self.servers.pop([_raft(server, "state") for server in self.servers].index("Follower"))
         address, is_reported = _address(killed), False
-        print(f"killing the server of {self.total('servers')[address]} agents", flush=True)
+        before = self.total("servers")
+        print(f"killing the server of {before[address]} agents; all have {sorted(before.values())}", flush=True)
         killed.process.kill()
         began = time.monotonic()
 

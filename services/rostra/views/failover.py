@@ -76,20 +76,19 @@ class Failover:
         self._tried: set[str] = set()
         self._used_at: dict[str, float] = {}
 
-    def reported(self, report: Contact, now: float, *, is_hindered: bool = False) -> bool:
+    def reported(self, report: Contact, now: float) -> bool:
         """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
-        lag_s, limits = report.last_contact_ms / 1000, self._limits
-        has_leader = report.known_leader and not is_hindered
-        grace_s = min(max(0.0, limits.election_s - lag_s), math.inf if has_leader else 2 * limits.timeout_s)
-        self._behind_at = math.inf if has_leader and lag_s <= limits.max_lag_s else min(self._behind_at, now + grace_s)
+        grace_s = max(0.0, self._limits.election_s - report.last_contact_ms / 1000)
+        grace_s = grace_s if report.known_leader else min(grace_s, 2 * self._limits.timeout_s)
+        self._behind_at = math.inf if report.is_sound else min(self._behind_at, now + grace_s)
         return before != (self._behind_at, report.leader_address)
 
-    def answered(self, address: str, report: Contact, *, is_hindered: bool = False) -> None:
+    def answered(self, address: str, report: Contact) -> None:
         """Takes the first report of an attempt."""
         attempt = self.attempts[address]
-        attempt.is_fresh = report.known_leader and not is_hindered and report.last_contact_ms < 1000 * self._limits.election_s
+        attempt.is_fresh = report.known_leader and not report.hindrance and report.last_contact_ms < 1000 * self._limits.election_s
         attempt.applied_index = report.applied_index
 
     def failed(self, address: str, now: float) -> None:
@@ -109,7 +108,7 @@ class Failover:
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
-        lost_at = self._report_due(demand) + self._limits.max_lag_s if self.server else math.inf
+        lost_at = self._report_due(demand) + self._limits.lost_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
         next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
@@ -150,7 +149,7 @@ class Failover:
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
         """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""
         for address, attempt in tuple(self.attempts.items()):
-            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.max_lag_s * self._backoff):
+            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.lost_s * self._backoff):
                 self._drop(address, now)
         if self.is_lost and self._limits.gives_up:
             self.failed(self.server, now)
@@ -173,7 +172,7 @@ class Failover:
             self._retry.reset()
         self._tried.clear()
         self.is_exhausted, self._round_ended_at = False, -math.inf
-        if now > self._doubted_at + MAX_BACKOFF * self._limits.max_lag_s:
+        if now > self._doubted_at + MAX_BACKOFF * self._limits.lost_s:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
             self._chosen = self._preference.wanted(now, addresses, self._report.leader_address, population)

@@ -124,9 +124,9 @@ class FailoverDriver:
                 self._watcher.accept(upstream, stream)
                 if not isinstance(report := await stream.receive(), Contact):
                     raise Unavailable("the server began without a report")
-                if stream.hindrance or not report.known_leader:
-                    self.causes.note(address, NotServed(stream.hindrance) if stream.hindrance else NoLeader())
-                self.failover.answered(address, report, is_hindered=bool(stream.hindrance))
+                if report.hindrance or not report.known_leader:
+                    self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
+                self.failover.answered(address, report)
                 self.wake()
                 await chosen.wait()
                 async with self._one_at_a_time:

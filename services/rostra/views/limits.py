@@ -13,8 +13,8 @@ class HubLimits(Struct, frozen=True):
     timeout_s: float = 0.5
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
-    max_lag_s: float = 2.0
-    """A sound server has heard from the leader within this time. One that owes a report for longer counts as lost."""
+    lost_s: float = 2.0
+    """A server that owes a report for this time counts as lost, although its stream stays."""
 
     election_s: float = 4.5
     """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""

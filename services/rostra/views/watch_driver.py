@@ -210,12 +210,10 @@ class WatchDriver:
 
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served in time. It names the cause."""
-        return self._hindrance(self._stream) if self._stream is not None and self.upstream else self.driver.error()
-
-    def _hindrance(self, stream: WatchStream) -> NoLeader:
-        """Returns why the server of the open stream has not answered a barrier."""
-        if stream.hindrance:
-            return NotServed(stream.hindrance)
+        if not self.upstream:
+            return self.driver.error()
+        if self._contact.hindrance:
+            return NotServed(self._contact.hindrance)
         if not self._contact.known_leader:
             return NoLeader()
         if self._loading is not None:  # without its name, which the token of the request may not know
@@ -366,7 +364,7 @@ class WatchDriver:
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
-        if self._failover.reported(contact, self._reported_at, is_hindered=bool(stream.hindrance)):
+        if self._failover.reported(contact, self._reported_at):
             self.driver.wake()
         if contact.known_leader:
             self.barriers.leader_seen()

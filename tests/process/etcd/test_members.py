@@ -173,8 +173,11 @@ async def test_users_and_tokens_that_are_no_longer_valid(tmp_path: Path) -> None
                     await refused
             with pytest.raises(Forbidden):
                 await first_changes(members, b"/other")
-            etcd.members[0].kill()  # it knows its tokens no more than after their time
+            etcd.members[0].kill()
             etcd.start()
+            etcd.ctl("user", "delete", "rostra")  # ends its tokens, which a restart may have replayed from the log
+            etcd.ctl("user", "add", "rostra:word")
+            etcd.ctl("user", "grant-role", "rostra", "rostra")
             with pytest.raises(Unavailable) as caught:
                 await first_changes(members, KEY)
             assert not isinstance(caught.value, Refused)

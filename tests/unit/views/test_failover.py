@@ -158,13 +158,16 @@ def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(
     assert (agent.failover.reason, agent.failover.is_exhausted) == (Reason.BEHIND, False)
 
 
-def test_a_server_that_names_a_hindrance_is_not_fresh() -> None:
-    agent = Agent()
-    agent.report = None
-    assert agent.failover.reported(FRESH, agent.now, is_hindered=True)
-    assert agent.next_attempt_s() == about(1.0)
-    agent.failover.answered(*agent.failover.attempts, FRESH, is_hindered=True)
-    agent.step()
+def test_a_server_is_left_for_a_hindrance_only_if_that_lasts() -> None:
+    agent, hindered = Agent(), Contact(known_leader=True, hindrance="it is catching up")
+    for report in (hindered, hindered, FRESH) * 3:
+        agent.report = report
+        agent.wait(1.1, lambda: agent.failover.attempts)
+        assert not agent.failover.attempts
+    agent.report = hindered
+    agent.hear()
+    assert agent.next_attempt_s() == about(4.5)
+    agent.answer(hindered)
     assert agent.failover.server == agent.home
 
 

@@ -153,5 +153,5 @@ def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
             message.contact.applied_index = contact.applied_index
             message.contact.leader, message.contact.leader_address = contact.leader, contact.leader_address
             message.contact.caught_up, message.contact.next_within_ms = contact.caught_up, contact.next_within_ms
-            message.contact.clock_ms = clock_for_clients_ms()
+            message.contact.clock_ms, message.contact.hindrance = clock_for_clients_ms(), contact.hindrance
     return message

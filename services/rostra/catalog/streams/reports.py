@@ -29,9 +29,12 @@ class Listener(Struct, eq=False):
     interval_ms: int = 0
     due_at: float = 0.0
     due_index: int = 0
+    is_worried: bool = False
+    """Whether its last report showed a fault. It hears soon when that is over, or it would leave."""
 
     def report(self, contact: Contact) -> None:
         """Sends a report. If it is not due, the next one still comes at its time."""
+        self.is_worried = not contact.is_sound
         self.tell(replace(contact, next_within_ms=self.interval_ms) if self.interval_ms else contact)
 
 
@@ -67,7 +70,7 @@ class Reports:
         self.idle = sum(1 for listener in self._listeners if listener.longest_ms)
         shared_ms = max(round(1000 * IDLE_REPORT_S), 1000 * self.idle // IDLE_RATE)
         for listener in self._listeners:
-            if listener.due_at <= now or listener.due_index <= contact.applied_index:
+            if listener.due_at <= now or listener.due_index <= contact.applied_index or (listener.is_worried and contact.is_sound):
                 interval_ms = min(shared_ms, listener.longest_ms)
                 listener.interval_ms = interval_ms if interval_ms >= 2000 * REPORT_S else 0
                 listener.due_at = now + listener.interval_ms / 1000 - REPORT_S

@@ -170,7 +170,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             self._watches_by_id[opening.watch_id] = watch
         metrics.WATCHES.set(len(self._watches))
         self.reports.add(watch.listener, self._contact())
-        complete_contact = partial(self._complete_contact, watch)
+        complete_contact = partial(self._add_datacenters, watch)
         try:
             async with StreamTasks() as stream_tasks:
                 stream_tasks.start(self._take_watch_requests(request_iterator, watch, stream_tasks), "catalog: watch stream")
@@ -230,10 +230,6 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         watch.cluster_id = self._driver.cluster_id
         watch.place = place if relation is Relation.AHEAD else self._driver.state.place
         return catalog_stream_pb2.WatchResponse(hello=self._hello(), relation=catalog_stream_pb2.PlaceRelation.ValueType(relation.value))
-
-    def _complete_contact(self, watch: Watcher, response: catalog_stream_pb2.WatchResponse) -> None:
-        response.contact.hindrance = self._reads.hindrance()
-        self._add_datacenters(watch, response)
 
     def _add_datacenters(self, watch: Watcher, response: catalog_stream_pb2.WatchResponse) -> None:
         """Adds the list of datacenters, if the watcher wants it and lacks the present one."""
@@ -418,7 +414,8 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         return hello
 
     def _contact(self) -> Contact:
-        return replace(self._leadership.contact(self._driver.state.applied_index), caught_up=self._was_fresh)
+        contact = self._leadership.contact(self._driver.state.applied_index)
+        return replace(contact, caught_up=self._was_fresh, hindrance=self._reads.hindrance())
 
 
 ANOTHER_CLUSTER: Final = "the catalog belongs to another cluster now, or its log was put back"

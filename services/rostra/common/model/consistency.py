@@ -6,6 +6,9 @@ import enum
 
 from msgspec import Struct
 
+SOUND_MS = 2000
+"""A server without a fault has heard from the leader within this time."""
+
 
 class Consistency(enum.Enum):
     """The consistency of a read. The value is the number in the contract."""
@@ -23,7 +26,8 @@ class Consistency(enum.Enum):
 class Contact(Struct, frozen=True):
     """How fresh a server is. ``last_contact_ms`` is 0 on the leader itself. ``leader`` is a node name or empty. ``caught_up``: the server
     has been as fresh as the leader at least once since it started. Before that, things may exist that it does not show.
-    ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second. ``clock_ms``: its wall clock; 0: not told."""
+    ``next_within_ms``: when its next report is due on a Watch stream; 0: in a second. ``clock_ms``: its wall clock; 0: not told.
+    ``hindrance``: why it cannot reach barriers now, unless that is only the lack of a leader."""
 
     known_leader: bool = False
     last_contact_ms: int = 0
@@ -33,3 +37,8 @@ class Contact(Struct, frozen=True):
     caught_up: bool = False
     next_within_ms: int = 0
     clock_ms: int = 0
+    hindrance: str = ""
+
+    @property
+    def is_sound(self) -> bool:
+        return self.known_leader and self.last_contact_ms <= SOUND_MS and not self.hindrance

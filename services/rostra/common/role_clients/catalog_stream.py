@@ -127,9 +127,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
 
     For a catalog in this process, ``reach`` answers a barrier by a direct call. ``get_barrier`` is None for other catalogs.
 
-    ``relation`` is what the server says about the place in the opening. No event so far shows an entry after ``place``. ``hindrance`` is
-    why the server reaches no barrier, by its last contact; None before the first. ``batches``: the server takes several requests
-    in one message, and questions (``Subscribe.once``).
+    ``relation`` is what the server says about the place in the opening. No event so far shows an entry after ``place``. ``batches``: the
+    server takes several requests in one message, and questions (``Subscribe.once``).
     """
 
     def __init__(self, method: Any, opening: catalog_stream_pb2.WatchRequest, watch_id: int, get_barrier: Any) -> None:
@@ -145,7 +144,6 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         self.batches = False
         self.relation = Relation.SAME
         self.place = Place()
-        self.hindrance: str | None = None
         self.watches_tokens = False
         """Whether the server has messages for tokens. Otherwise each token is a topic."""
         self.datacenters: Sequence[Datacenter] | None = None
@@ -202,7 +200,6 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             elif not self.place.stamp:  # an older server
                 self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
             if isinstance(event, Contact):
-                self.hindrance = message.contact.hindrance
                 self._take_datacenters(message)
             self._received += 1  # only after decoding: before that, no view can have the content
             if event is not None:
@@ -335,4 +332,5 @@ def _contact(message: catalog_stream_pb2.Contact) -> Contact:
         caught_up=message.caught_up,
         next_within_ms=message.next_within_ms,
         clock_ms=message.clock_ms,
+        hindrance=message.hindrance,
     )
