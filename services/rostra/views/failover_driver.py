@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import math
 import random
 from typing import Protocol
 
 from rostra.common.model.consistency import Contact
 from rostra.common.role_clients.catalog_stream import WatchStream
+from rostra.common.role_clients.messages import REPORT_S
 from rostra.errors import NoLeader, NoServers, NotConnected, NotServed, RostraError, Unavailable
 from rostra.views import metrics
 from rostra.views.causes import Causes
@@ -51,7 +53,7 @@ class FailoverDriver:
         """Whether the next message of the server may change a decision."""
         self._upstreams = upstreams
         self._watcher = watcher
-        self._tick_s = limits.timeout_s / 2
+        self._tick_s, self._is_ticking = limits.timeout_s / 2, False
         self._due = asyncio.Event()
         self._due_at = 0.0
         self._connected = asyncio.Event()
@@ -65,6 +67,12 @@ class FailoverDriver:
         """Asks for a step, because something has happened."""
         self._due_at = min(self._due_at, asyncio.get_running_loop().time())
         self._due.set()
+
+    def step_soon(self) -> None:
+        """Most requests are answered before this step, so a stream of them costs only a few steps."""
+        if not self._is_ticking:
+            self._is_ticking = True
+            asyncio.get_running_loop().call_later(self._tick_s, self.wake)
 
     async def connected(self) -> Connection:
         while self.connection is None:
@@ -113,8 +121,9 @@ class FailoverDriver:
         if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
             self._connect(None if failover.is_lost else self._served, Reason.SILENT)
         self.is_alarmed = bool(failover.attempts) or failover.is_lost
-        # Requests and gossip do not wake this driver, so it ticks. An idle hub that has a server needs neither.
-        return next_at if demand.is_idle and not demand.waits and failover.server else min(next_at, now + self._tick_s)
+        # Gossip does not wake this driver, nor does a request that goes on waiting.
+        self._is_ticking = demand.is_urgent or not candidates
+        return min(next_at, now + (self._tick_s if self._is_ticking else math.inf if demand.is_idle else REPORT_S))
 
     async def _attempt(self, upstream: Upstream, chosen: asyncio.Event) -> None:
         """Opens a stream, waits until its server is chosen, and lets the watcher use it."""

@@ -141,8 +141,7 @@ class WatchDriver:
     def need(self) -> None:
         """Takes note that a request, or the agent itself, is going to wait for the server."""
         self.activity.use()
-        if self.activity.is_idle:
-            self.driver.wake()
+        self.driver.step_soon()
 
     def barrier(self, consistency: Consistency) -> asyncio.Future[Barrier]:
         """Implements ``BarrierReader.barrier``."""
