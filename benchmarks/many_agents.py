@@ -313,8 +313,8 @@ def _until_none(count: Callable[[], int], what: str, every_s: float) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("-agents", type=int, default=5000)
-    parser.add_argument("-few", type=int, default=1000, help="agents while the cost of a new instance is measured")
+    parser.add_argument("-agents", type=int, default=2000)
+    parser.add_argument("-few", type=int, default=100, help="agents while the cost of a new instance is measured")
     parser.add_argument("-changes", type=int, default=50, help="a second")
     parser.add_argument("-seconds", type=float, default=10.0, help="of each measurement of the servers' load")
     parser.add_argument("-network", default="127.31.1", help="the first three bytes of the servers' addresses")

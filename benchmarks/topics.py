@@ -41,7 +41,7 @@ TOPICS: Final = (
     Topic(
         "agents",
         "Many agents, simulated",
-        ["many_agents.py", "many_agents.py -agents 2000 -few 100"],
+        ["many_agents.py"],
         ["many_agents.py -agents 1200 -seconds 4.5"],
         page=FLEET,
     ),

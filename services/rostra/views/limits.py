@@ -16,7 +16,7 @@ class HubLimits(Struct, frozen=True):
     lost_s: float = 2.0
     """A server that owes a report for this time counts as lost, although its stream stays."""
 
-    election_s: float = 4.5
+    election_s: float = 4.0
     """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""
 
     gives_up: bool = False

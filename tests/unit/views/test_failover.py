@@ -146,7 +146,7 @@ def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:
     assert (agent.failover.server, agent.failover.is_lost) == ("a", False)
 
 
-@pytest.mark.parametrize(("report", "after_s"), [(LEADERLESS, 1.0), (Contact(known_leader=True, last_contact_ms=2100), 2.4)])
+@pytest.mark.parametrize(("report", "after_s"), [(LEADERLESS, 1.0), (Contact(known_leader=True, last_contact_ms=2100), 1.9)])
 def test_a_server_that_is_behind_is_left_without_any_request_and_loses_the_race(report: Contact, after_s: float) -> None:
     agent = Agent()
     agent.report = report
@@ -166,7 +166,7 @@ def test_a_server_is_left_for_a_hindrance_only_if_that_lasts() -> None:
         assert not agent.failover.attempts
     agent.report = hindered
     agent.hear()
-    assert agent.next_attempt_s() == about(4.5)
+    assert agent.next_attempt_s() == about(4.0)
     agent.answer(hindered)
     assert agent.failover.server == agent.home
 
@@ -174,9 +174,9 @@ def test_a_server_is_left_for_a_hindrance_only_if_that_lasts() -> None:
 def test_a_server_that_reports_but_does_not_answer_is_left_in_time() -> None:
     agent = Agent()
     agent.demand = Demand(waits=True, oldest_at=agent.now)
-    assert agent.next_attempt_s() == about(4.5)
+    assert agent.next_attempt_s() == about(4.0)
     agent.answer(FRESH)
-    assert (agent.failover.reason, agent.next_attempt_s()) == (Reason.LATE, about(4.5))
+    assert (agent.failover.reason, agent.next_attempt_s()) == (Reason.LATE, about(4.0))
 
 
 @pytest.mark.parametrize(("indexes", "moves_to"), [((10, 9), None), ((12, 11), 0), ((11, 12), 1)])
