@@ -59,7 +59,7 @@ class Attempt(Struct):
 
 class Failover:
     """``server`` is empty if there is none. ``reason`` is why the hub left, or is about to leave, its last server. ``is_lost``: ``server``
-    has been silent for so long that requests must not count on it. ``is_exhausted``: all others were tried, and none was fresh.
+    owes a report for the longest timeout, so requests cannot count on it. ``is_exhausted``: all others were tried, and none was fresh.
     ``has_choice``: another server answered in the last round."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
@@ -70,7 +70,7 @@ class Failover:
         self.heard_at = 0.0
         self.moved_at = self._active_at = self._doubted_at = self._well_at = self._pause_until = self._round_ended_at = -math.inf
         self._limits, self._lot = limits, rng.random()
-        self._retry, self._backoff = BackOff(rng), 1
+        self._retry, self._backoff, self._longest_s = BackOff(rng), 1, MAX_BACKOFF * limits.timeout_s
         self._preference, self._chosen = Preference(limits, rng), ""
         self._report, self._behind_at = Contact(), math.inf
         self._tried: set[str] = set()
@@ -108,7 +108,7 @@ class Failover:
 
     def step(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> float:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
-        lost_at = self._report_due(demand) + self._limits.lost_s if self.server else math.inf
+        lost_at = self._report_due(demand) + self._longest_s if self.server else math.inf
         self.is_lost = now >= lost_at
         self._give_up(now, addresses)
         next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
@@ -149,7 +149,7 @@ class Failover:
     def _give_up(self, now: float, addresses: Sequence[str]) -> None:
         """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""
         for address, attempt in tuple(self.attempts.items()):
-            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._limits.lost_s * self._backoff):
+            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._longest_s * self._backoff):
                 self._drop(address, now)
         if self.is_lost and self._limits.gives_up:
             self.failed(self.server, now)
@@ -172,7 +172,7 @@ class Failover:
             self._retry.reset()
         self._tried.clear()
         self.is_exhausted, self._round_ended_at = False, -math.inf
-        if now > self._doubted_at + MAX_BACKOFF * self._limits.lost_s:
+        if now > self._doubted_at + MAX_BACKOFF * self._longest_s:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
             self._chosen = self._preference.wanted(now, addresses, self._report.leader_address, population)

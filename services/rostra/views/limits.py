@@ -13,9 +13,6 @@ class HubLimits(Struct, frozen=True):
     timeout_s: float = 0.5
     """How long a server may be silent while a request waits, before the hub tries another. Twice as long if none waits."""
 
-    lost_s: float = 2.0
-    """A server that owes a report for this time counts as lost, although its stream stays."""
-
     election_s: float = 4.0
     """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""
 

@@ -67,7 +67,7 @@ async def test_a_hub_whose_catalog_dies_moves_to_another_at_once(world: World) -
     await world.add_catalog()
     await world.add_catalog()
     world.cluster.register("n1", "web")
-    hub = await world.add_hub(limits=HubLimits(timeout_s=60.0, lost_s=60.0, election_s=60.0))
+    hub = await world.add_hub(limits=HubLimits(timeout_s=60.0, election_s=60.0))
     view = await subscribed(hub, WEB)
     first, second = world.serving(), world.other()
     await first.stop()
@@ -155,7 +155,7 @@ async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(worl
     """It breaks no connection and refuses nothing; the other limits are far away. How soon, ``test_failover`` says."""
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(lost_s=60.0, election_s=60.0))
+    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(election_s=60.0))
     first, second = world.serving(), world.other()
     first.silent = True
     first.barrier_gate.clear()
@@ -167,7 +167,7 @@ async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(worl
 async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(lost_s=60.0, election_s=60.0))
+    hub = await world.add_hub(hold_s=60.0, limits=HubLimits(election_s=60.0))
     await hub.write(Deregistration("none"))
     first, second = world.serving(), world.other()
     first.silent = True
@@ -182,7 +182,7 @@ async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(w
 async def test_a_catalog_that_says_it_still_looks_for_a_leader_keeps_those_who_wait(world: World) -> None:
     await world.add_catalog()
     await world.add_catalog()
-    hub = await world.add_hub(limits=HubLimits(lost_s=60.0, election_s=60.0))
+    hub = await world.add_hub(limits=HubLimits(election_s=60.0))
     first = world.serving()
     first.barrier_gate.clear()
     read = asyncio.create_task(hub.read([NODES], DEFAULT))
