@@ -175,6 +175,7 @@ class Server(RaftNode):
         self._boot()
         self.threads.resume(forget=True)
         super().restart()
+        self._tasks.create_task(self.report())  # the last one waits in the queue that was forgotten
 
     async def report(self) -> None:
         """The two clocks of ``CatalogRole``."""
