@@ -359,6 +359,7 @@ class AclToken(_message.Message):
     ORIGIN_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     INVITATION_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
     accessor_id: _builtins.str
     """UUID that names the token and grants nothing. A new token may bring its own."""
     secret_id: _builtins.str
@@ -407,6 +408,10 @@ class AclToken(_message.Message):
     def invitation(self) -> Global___AclInvitation:
         """Set if the token is an invitation. It has no rights then."""
 
+    @_builtins.property
+    def membership(self) -> Global___AclMembership:
+        """Set if the token is the credential of an admitted node. Set by the server."""
+
     def __init__(
         self,
         *,
@@ -427,14 +432,65 @@ class AclToken(_message.Message):
         origin: _builtins.str = ...,
         name: _builtins.str = ...,
         invitation: Global___AclInvitation | None = ...,
+        membership: Global___AclMembership | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["invitation", b"invitation"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["invitation", b"invitation", "membership", b"membership"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "auth_method", b"auth_method", "create_index", b"create_index", "create_time_ns", b"create_time_ns", "description", b"description", "expiration_time_ns", b"expiration_time_ns", "invitation", b"invitation", "local", b"local", "membership", b"membership", "modify_index", b"modify_index", "name", b"name", "node_identities", b"node_identities", "origin", b"origin", "policies", b"policies", "roles", b"roles", "secret_id", b"secret_id", "service_identities", b"service_identities", "templated_policies", b"templated_policies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___AclToken: _TypeAlias = AclToken  # noqa: Y015
+
+@_typing.final
+class AclMembership(_message.Message):
+    """AclMembership is what the servers know of an admitted node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    IS_SERVER_FIELD_NUMBER: _builtins.int
+    INVITATION_ID_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    RENEWED_NS_FIELD_NUMBER: _builtins.int
+    SEEN_NS_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    FETCHES_KEYS_FIELD_NUMBER: _builtins.int
+    is_server: _builtins.bool
+    """Whether it was admitted as a server."""
+    invitation_id: _builtins.str
+    """Accessor ID of the invitation that it came with; empty: none, or unknown."""
+    key: _builtins.bytes
+    """SHA-256 of its public key in DER; empty: not known yet."""
+    address: _builtins.str
+    """The address from which it last reported."""
+    renewed_ns: _builtins.int
+    """The date of its last report, in nanoseconds since 1970."""
+    seen_ns: _builtins.int
+    """The time of the log at its last report."""
+    epoch: _builtins.int
+    """The epoch of the secrets that it has."""
+    fetches_keys: _builtins.bool
+    """Whether it fetches gossip keys by itself. Agents before version 0.4 do not."""
+    def __init__(
+        self,
+        *,
+        is_server: _builtins.bool = ...,
+        invitation_id: _builtins.str = ...,
+        key: _builtins.bytes = ...,
+        address: _builtins.str = ...,
+        renewed_ns: _builtins.int = ...,
+        seen_ns: _builtins.int = ...,
+        epoch: _builtins.int = ...,
+        fetches_keys: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "epoch", b"epoch", "fetches_keys", b"fetches_keys", "invitation_id", b"invitation_id", "is_server", b"is_server", "key", b"key", "renewed_ns", b"renewed_ns", "seen_ns", b"seen_ns"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AclMembership: _TypeAlias = AclMembership  # noqa: Y015
 
 @_typing.final
 class AclInvitation(_message.Message):

@@ -51,6 +51,8 @@ class Command(_message.Message):
     SET_QUERY_FIELD_NUMBER: _builtins.int
     REMOVE_QUERY_FIELD_NUMBER: _builtins.int
     ADMIT_NODE_FIELD_NUMBER: _builtins.int
+    NOTE_MEMBER_FIELD_NUMBER: _builtins.int
+    SET_SECRETS_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
     """Chosen by the client. A repeated request with the same ID gets the first result."""
     @_builtins.property
@@ -125,6 +127,14 @@ class Command(_message.Message):
     def admit_node(self) -> Global___AdmitNode:
         """Store the token of a node, and count the use of an invitation."""
 
+    @_builtins.property
+    def note_member(self) -> Global___NoteMember:
+        """Record the report of an admitted node."""
+
+    @_builtins.property
+    def set_secrets(self) -> Global___ClusterSecrets:
+        """Replace the secrets of a cluster that admits its nodes. The epoch must follow the present one."""
+
     def __init__(
         self,
         *,
@@ -147,12 +157,14 @@ class Command(_message.Message):
         set_query: Global___SetQuery | None = ...,
         remove_query: Global___RemoveQuery | None = ...,
         admit_node: Global___AdmitNode | None = ...,
+        note_member: Global___NoteMember | None = ...,
+        set_secrets: Global___ClusterSecrets | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "transaction", b"transaction"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "transaction", b"transaction"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node", "note_member", "set_secrets"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -508,6 +520,144 @@ class AdmitNode(_message.Message):
 Global___AdmitNode: _TypeAlias = AdmitNode  # noqa: Y015
 
 @_typing.final
+class NoteMember(_message.Message):
+    """NoteMember replaces the membership in the token of a node. Needs level 4."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACCESSOR_ID_FIELD_NUMBER: _builtins.int
+    CREATE_INDEX_FIELD_NUMBER: _builtins.int
+    MEMBERSHIP_FIELD_NUMBER: _builtins.int
+    accessor_id: _builtins.str
+    """The token."""
+    create_index: _builtins.int
+    """Its create index, so that a node that has taken the name meanwhile is not changed."""
+    @_builtins.property
+    def membership(self) -> _acl_pb2.AclMembership:
+        """The new membership. Its time of the log is that of the entry."""
+
+    def __init__(
+        self,
+        *,
+        accessor_id: _builtins.str = ...,
+        create_index: _builtins.int = ...,
+        membership: _acl_pb2.AclMembership | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["membership", b"membership"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "create_index", b"create_index", "membership", b"membership"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NoteMember: _TypeAlias = NoteMember  # noqa: Y015
+
+@_typing.final
+class ClusterSecrets(_message.Message):
+    """ClusterSecrets is what the servers of a cluster that admits its nodes share. Certificates and keys are in PEM. Needs level 4."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AUTHORITY_FIELD_NUMBER: _builtins.int
+    AUTHORITY_KEY_FIELD_NUMBER: _builtins.int
+    GOSSIP_KEYS_FIELD_NUMBER: _builtins.int
+    DOMAIN_FIELD_NUMBER: _builtins.int
+    EPOCH_FIELD_NUMBER: _builtins.int
+    FORMER_AUTHORITIES_FIELD_NUMBER: _builtins.int
+    BRIDGES_FIELD_NUMBER: _builtins.int
+    TRUSTS_FORMER_FIELD_NUMBER: _builtins.int
+    NEXT_GOSSIP_KEY_FIELD_NUMBER: _builtins.int
+    SEAL_TO_FIELD_NUMBER: _builtins.int
+    ANCESTORS_FIELD_NUMBER: _builtins.int
+    authority: _builtins.str
+    """The certificate of the authority that signs."""
+    authority_key: _builtins.str
+    """Its key."""
+    domain: _builtins.str
+    """The domain in the names of certificates."""
+    epoch: _builtins.int
+    """Counts the changes, from 1 on."""
+    trusts_former: _builtins.bool
+    """Whether the newest earlier authority is still trusted."""
+    next_gossip_key: _builtins.bytes
+    """The gossip key that is to become the only one; empty: no change is under way."""
+    seal_to: _builtins.str
+    """The public key with which backups are sealed; empty: none."""
+    @_builtins.property
+    def gossip_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """The gossip keys, the primary one first."""
+
+    @_builtins.property
+    def former_authorities(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The certificates of earlier authorities, the newest first."""
+
+    @_builtins.property
+    def bridges(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For each earlier authority, the certificate of the next one, signed by it."""
+
+    @_builtins.property
+    def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the clusters whose backups this one was restored from, after it had lost its log."""
+
+    def __init__(
+        self,
+        *,
+        authority: _builtins.str = ...,
+        authority_key: _builtins.str = ...,
+        gossip_keys: _abc.Iterable[_builtins.bytes] | None = ...,
+        domain: _builtins.str = ...,
+        epoch: _builtins.int = ...,
+        former_authorities: _abc.Iterable[_builtins.str] | None = ...,
+        bridges: _abc.Iterable[_builtins.str] | None = ...,
+        trusts_former: _builtins.bool = ...,
+        next_gossip_key: _builtins.bytes = ...,
+        seal_to: _builtins.str = ...,
+        ancestors: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "authority_key", b"authority_key", "bridges", b"bridges", "domain", b"domain", "epoch", b"epoch", "former_authorities", b"former_authorities", "gossip_keys", b"gossip_keys", "next_gossip_key", b"next_gossip_key", "seal_to", b"seal_to", "trusts_former", b"trusts_former"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ClusterSecrets: _TypeAlias = ClusterSecrets  # noqa: Y015
+
+@_typing.final
+class AccessSecrets(_message.Message):
+    """AccessSecrets is the secrets in the state. They are in no part of a restore."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SECRETS_FIELD_NUMBER: _builtins.int
+    CREATE_INDEX_FIELD_NUMBER: _builtins.int
+    MODIFY_INDEX_FIELD_NUMBER: _builtins.int
+    SINCE_NS_FIELD_NUMBER: _builtins.int
+    create_index: _builtins.int
+    """Log index of the first ones."""
+    modify_index: _builtins.int
+    """Log index of the last change."""
+    since_ns: _builtins.int
+    """The time of the log at the first ones."""
+    @_builtins.property
+    def secrets(self) -> Global___ClusterSecrets:
+        """The secrets."""
+
+    def __init__(
+        self,
+        *,
+        secrets: Global___ClusterSecrets | None = ...,
+        create_index: _builtins.int = ...,
+        modify_index: _builtins.int = ...,
+        since_ns: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["secrets", b"secrets"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["create_index", b"create_index", "modify_index", b"modify_index", "secrets", b"secrets", "since_ns", b"since_ns"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AccessSecrets: _TypeAlias = AccessSecrets  # noqa: Y015
+
+@_typing.final
 class AccessBootstrap(_message.Message):
     """AccessBootstrap says when the last management token was made by BeginAccess."""
 
@@ -597,6 +747,7 @@ class StateFrame(_message.Message):
     TOKEN_FIELD_NUMBER: _builtins.int
     ACCESS_BOOTSTRAP_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
+    SECRETS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def preamble(self) -> Global___StatePreamble:
         """The first frame."""
@@ -677,6 +828,10 @@ class StateFrame(_message.Message):
     def query(self) -> _queries_pb2.PreparedQuery:
         """A prepared query, with its token."""
 
+    @_builtins.property
+    def secrets(self) -> Global___AccessSecrets:
+        """The secrets of a cluster that admits its nodes."""
+
     def __init__(
         self,
         *,
@@ -700,12 +855,13 @@ class StateFrame(_message.Message):
         token: _acl_pb2.AclToken | None = ...,
         access_bootstrap: Global___AccessBootstrap | None = ...,
         query: _queries_pb2.PreparedQuery | None = ...,
+        secrets: Global___AccessSecrets | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query"]  # noqa: Y015
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query", "secrets"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 

@@ -23,6 +23,7 @@ One folder for each subject, with its gRPC service:
 ``sessions``   sessions and elections
 ``queries``    prepared queries
 ``acl``        tokens, policies, roles and logins
+``admission``  members, invitations and the secrets of the cluster
 ``backup``     backup and restore
 ``console``    the data of the web console
 

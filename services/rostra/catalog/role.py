@@ -11,11 +11,12 @@ from collections.abc import Callable, Collection, Mapping
 from msgspec import Struct, field
 
 from rostra.catalog import metrics
-from rostra.catalog.acl.admissions import Admissions, AdmissionSettings, check_renewal
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.acl.replication_servicer import AclReplicationServicer
 from rostra.catalog.acl.servicer import AclServicer
+from rostra.catalog.admission.admissions import Admissions, AdmissionSettings, check_renewal
+from rostra.catalog.admission.secrets import SecretsKeeper
 from rostra.catalog.backup.announcer import announce
 from rostra.catalog.backup.servicer import SnapshotServicer
 from rostra.catalog.cluster.autopilot import Autopilot
@@ -52,6 +53,7 @@ from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
 from rostra.common.model.access import MANAGEMENT_POLICY
+from rostra.common.model.admission import Heritage
 from rostra.common.model.authors import Author, AuthorKind
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.changes import Command
@@ -211,11 +213,15 @@ class CatalogRole:
             leadership=self.leadership,
             leader=LeaderChannel(self._identity, self.leadership, self._connect, self._settings.hold_s),
             datacenters=DatacenterRouter(self._identity, self._gossip, self._connect, self._rng),
-            heritage=settings.admission.heritage if settings.admission is not None else lambda: None,
+            heritage=self._heritage,
         )
         self.near_writer: CatalogWriter = (
             NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else OpenWriter(self.writes)
         )
+
+    def _heritage(self) -> Heritage | None:
+        admission = self._settings.admission
+        return None if admission is None else self.driver.state.store.access.heritage or admission.heritage()
 
     def _build_subjects(self) -> None:
         parts = self._parts
@@ -235,6 +241,7 @@ class CatalogRole:
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
         self.admissions = Admissions(parts, self.members, admission) if admission is not None else None
+        self.secrets = SecretsKeeper(parts, admission.heritage) if admission is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)
             self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions)
@@ -315,6 +322,8 @@ class CatalogRole:
                         tasks.create_task(self.access_leader.run(), name="catalog: access control")
                     if self.admissions is not None:
                         tasks.create_task(self.admissions.keep_own_token(), name="catalog: token of this node")
+                    if self.secrets is not None:
+                        tasks.create_task(self.secrets.run(), name="catalog: secrets of the cluster")
                     if self.replica is not None:
                         tasks.create_task(self.replica.run(), name="catalog: copies of access control")
         finally:

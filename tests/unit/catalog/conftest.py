@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from grpc import aio
 
-from rostra.catalog.acl.admissions import AdmissionSettings
+from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.audit_file import AuditSettings

@@ -15,7 +15,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
 
 if TYPE_CHECKING:
-    from rostra.catalog.acl.admissions import AdmissionSettings
+    from rostra.catalog.admission.admissions import AdmissionSettings
     from rostra.catalog.role import CatalogRole
 
 
@@ -37,7 +37,7 @@ def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
 
 def admission_settings(settings: Settings) -> AdmissionSettings:
     """For the catalog of an admitted server."""
-    from rostra.catalog.acl.admissions import AdmissionSettings
+    from rostra.catalog.admission.admissions import AdmissionSettings
 
     keys = NodeKeys(settings)
     papers = keys.folder.read_papers()

@@ -6,6 +6,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from hashlib import sha256
 from typing import Final
 
 from cryptography import x509
@@ -102,6 +103,11 @@ def fingerprint(certificate: bytes) -> bytes:
     return x509.load_pem_x509_certificate(certificate).fingerprint(SHA256())
 
 
+def key_digest(key: ec.EllipticCurvePublicKey) -> bytes:
+    """The SHA-256 of a public key in DER, by which the servers know an admitted node."""
+    return sha256(key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)).digest()
+
+
 def first_certificate(pem: bytes) -> bytes:
     """The first certificate in PEM, without whatever follows it. Raises ``ValueError`` if there is none."""
     return x509.load_pem_x509_certificate(pem).public_bytes(Encoding.PEM)
@@ -115,14 +121,17 @@ def certify(
     lifetime: timedelta,
     names: Sequence[str],
     addresses: Sequence[str] = (),
+    *,
+    uri: str = "",
 ) -> bytes:
-    """Like ``make_certificate``, for a key that exists. Returns the certificate in PEM."""
+    """Like ``make_certificate``, for a key that exists. ``uri`` is a further alternative name. Returns the certificate in PEM."""
     issuer, issuer_key = _load_authority(authority)
     if issuer.not_valid_after_utc <= now:
         raise BadRequest(f"the authority expired on {issuer.not_valid_after_utc:%Y-%m-%d %H:%M} UTC", field="ca")
     try:
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, names[0])])
         alternatives = [*(x509.DNSName(each) for each in names), *(x509.IPAddress(ipaddress.ip_address(each)) for each in addresses)]
+        alternatives += [x509.UniformResourceIdentifier(uri)] if uri else []
     except ValueError as error:
         raise BadRequest(f"{error} (-additional-dnsname, -additional-ipaddress, -dc, -domain)") from None
     builder = _builder(now - BACKDATED, now + lifetime, subject, issuer.subject, key, x509.random_serial_number(), is_authority=False)

@@ -4,7 +4,6 @@
 ``writes``                makes a command from a client's record; ``first_token`` checks a bootstrap; pure
 ``read_only``             the built-in policy that may read everything, pure
 ``logins``                verifies credentials
-``admissions``            makes invitations, and decides which machines join
 ``leader``                begins access control, and removes expired tokens; ``expired_tokens`` says when, pure
 ``primary``               forwards writes to the primary datacenter
 ``replica``               copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure

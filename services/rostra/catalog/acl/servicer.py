@@ -17,12 +17,12 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.acl import read_only
-from rostra.catalog.acl.admissions import Admissions
 from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
 from rostra.catalog.acl.writes import AccessWriter
+from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.access_control import AccessSettings

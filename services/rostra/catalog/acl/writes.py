@@ -88,6 +88,7 @@ class AccessWriter:
             description=description or token.description,
             origin="",
             invitation=None,
+            membership=None,
             policies=policies,
             roles=roles,
             create_time_ns=self._time_ns,

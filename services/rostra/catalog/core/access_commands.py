@@ -25,15 +25,18 @@ from rostra.common.model.access import (
     Bootstrap,
     Copied,
     Link,
+    NoteMember,
     Policy,
     Role,
+    Secrets,
     SetAccess,
+    SetSecrets,
     Token,
     digest,
 )
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 
-R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap)
+R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
 
 MAX_EXPIRED: Final = 1024
 """Most tokens that one command removes. It takes a few milliseconds."""
@@ -174,7 +177,27 @@ def admit_node(store: Store, moment: Moment, command: AdmitNode) -> None:
             raise PermissionDenied(f"the invitation is used up: it has admitted {terms.uses} of {terms.max_uses} machines")
         tokens.set(command.invitation_id, _at(moment, replace(invited, invitation=replace(terms, uses=terms.uses + 1)), invited))
     tokens.set(key, None)
-    tokens.set(key, _at(moment, replace(_new_token(store, command.token), create_time_ns=date_ns), None))
+    token = replace(_new_token(store, command.token), create_time_ns=date_ns)
+    if token.membership is not None:
+        token = replace(token, membership=replace(token.membership, seen_ns=moment.time_ns))
+    tokens.set(key, _at(moment, token, None))
+
+
+def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
+    """Records the report of a node that has not been removed meanwhile."""
+    token = store.access.tokens.get(command.accessor_id)
+    if token is None or token.create_index != command.create_index:
+        raise PermissionDenied("ACL not found")
+    noted = replace(token, membership=replace(command.membership, seen_ns=moment.time_ns))
+    store.access.tokens.set(command.accessor_id, _at(moment, noted, token))
+
+
+def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
+    """The first secrets may have any epoch, because they can come from a backup."""
+    old = store.access.secrets.get(ONLY)
+    if old is not None and command.heritage.epoch != old.heritage.epoch + 1:
+        raise Conflict("the secrets of the cluster have just been changed")
+    store.access.secrets.set(ONLY, _at(moment, Secrets(command.heritage, since_ns=old.since_ns if old else moment.time_ns), old))
 
 
 def _at(moment: Moment, record: R, old: R | None) -> R:
@@ -242,6 +265,7 @@ def _changed_token(token: Token, old: Token | None) -> Token:
         create_time_ns=old.create_time_ns,
         expiration_time_ns=old.expiration_time_ns,
         auth_method=old.auth_method,
+        membership=old.membership,
     )
 
 

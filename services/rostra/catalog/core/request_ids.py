@@ -17,7 +17,7 @@ from typing import Final, assert_never
 from msgspec import msgpack
 
 from rostra.catalog.store.access_tables import access_key, kind_of
-from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.changes import Command, CommandGroup
@@ -91,6 +91,10 @@ def _subject(command: Command) -> tuple[object, ...]:
             subject = ("expire tokens",)
         case AdmitNode(token, invitation_id):
             subject = "admit node", token.accessor_id, invitation_id
+        case NoteMember(accessor_id):
+            subject = "note member", accessor_id
+        case SetSecrets(heritage):
+            subject = "set secrets", heritage.epoch
         case RestorePart(restore_id=restore_id, number=number):
             subject = "restore", restore_id, number
         case _:

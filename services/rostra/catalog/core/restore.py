@@ -24,6 +24,7 @@ from msgspec.structs import replace
 from rostra.catalog.core.frames import Record, is_in, needs_level_2, record_of, require
 from rostra.catalog.core.registrations import status_since
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS, delay_lock, end_lost_sessions
+from rostra.catalog.store.access_tables import ONLY
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.record_types import RECORDS
 from rostra.catalog.store.session_table import bindings
@@ -92,6 +93,7 @@ class Staging:
             for key, _ in row.table(present).changed_after(self.first_index):
                 if (staged := mine.get(key)) is not None:
                     row.put(store, key, replace(staged, modify_index=moment.index))
+        store.access.secrets.set(ONLY, present.access.secrets.get(ONLY))
         store.commit()
         self._delay_locks(moment, present)
         for session in store.sessions:

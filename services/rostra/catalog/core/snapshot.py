@@ -13,12 +13,14 @@ from rostra.catalog.core.frames import RecordCapture, is_in, pieces, record_of, 
 from rostra.catalog.core.restore import Staging
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.core.state import CatalogState
+from rostra.catalog.store.access_tables import ONLY
 from rostra.catalog.store.changes import Changes
 from rostra.catalog.store.record_types import RECORD_OF_FRAME
 from rostra.catalog.store.store import Store
 from rostra.catalog.store.topic_types import capture_topics
 from rostra.common.backup.frames import CONTENT, FrameReader, decode_frame, encode_frame
 from rostra.common.model.proto import autopilot_from_proto, autopilot_to_proto
+from rostra.common.model.proto_access import secrets_from_proto, secrets_to_proto
 from rostra.common.model.proto_keys import transaction_result_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.rpc.status import detail_from_error, error_from_detail
@@ -28,7 +30,7 @@ from rostra.v1 import command_pb2
 FORMAT_VERSION: Final = 1
 FRAMES_PER_STEP: Final = 64
 
-_STATE: Final = ("preamble", *RECORD_OF_FRAME, "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
+_STATE: Final = ("preamble", *RECORD_OF_FRAME, "secrets", "lock_delay", "key_deletion", "topic_index", "autopilot", "result")
 _OF_RESTORE: Final = (*CONTENT, "lock_delay")
 _ORDER: Final = (*_STATE, "staged", *_OF_RESTORE, "trailer")
 """The frames after ``staged`` belong to an unfinished restore."""
@@ -46,6 +48,7 @@ class Saver:
         self._floor = state.topics.floor
         self._keys_restored_at = state.store.keys.restored_at
         self._records = RecordCapture(state.store)
+        self._secrets = state.store.access.secrets.get(ONLY)
         self._delays = state.store.keys.locks.delays()
         self._deletions = state.store.keys.deletions.capture()
         self._topics = capture_topics(state.store)
@@ -80,6 +83,8 @@ class Saver:
             )
         )
         yield from self._records.frames()
+        if self._secrets is not None:
+            yield command_pb2.StateFrame(secrets=secrets_to_proto(self._secrets))
         yield from _delay_frames(self._delays)
         for index, (is_prefix, key) in self._deletions:
             yield command_pb2.StateFrame(key_deletion=command_pb2.KeyDeletion(key=key, with_prefix=is_prefix, index=index))
@@ -199,6 +204,8 @@ class Loader:
                 note = frame.topic_index
                 require(note.kind in {kind.value for kind in TopicKind}, "a topic of an unknown kind")
                 self._notes.append((Topic(TopicKind(note.kind), note.name), note.index))
+            case "secrets":
+                self._store.access.secrets.set(ONLY, secrets_from_proto(frame.secrets))
             case "lock_delay":
                 self._store.keys.locks.set_delay(frame.lock_delay.key, frame.lock_delay.until_ns)
             case "key_deletion":

@@ -28,7 +28,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.core.access_commands import admit_node, begin_access, expire_tokens, remove_access, set_access
+from rostra.catalog.core.access_commands import admit_node, begin_access, expire_tokens, note_member, remove_access, set_access, set_secrets
 from rostra.catalog.core.key_commands import write_key
 from rostra.catalog.core.query_commands import remove_query, set_query
 from rostra.catalog.core.registrations import deregister, register
@@ -44,7 +44,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.topic_indexes import TopicIndexes
 from rostra.catalog.store.topic_types import calculated_index, exists
 from rostra.catalog.store.undo import Touched
-from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.authors import UNKNOWN, Author
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
@@ -226,6 +226,10 @@ class CatalogState:
                 expire_tokens(self.store, moment)
             case AdmitNode():
                 admit_node(self.store, moment, command)
+            case NoteMember():
+                note_member(self.store, moment, command)
+            case SetSecrets():
+                set_secrets(self.store, moment, command)
             case SetQuery():
                 set_query(self.store, moment, command)
             case RemoveQuery(query_id):

@@ -23,8 +23,10 @@ from rostra.common.model.access import (
     BeginAccess,
     BindingRule,
     ExpireTokens,
+    NoteMember,
     RemoveAccess,
     SetAccess,
+    SetSecrets,
     Token,
 )
 from rostra.common.model.autopilot import AutopilotChange
@@ -102,6 +104,10 @@ def changes(command: Command) -> Iterator[Change]:
             yield Change("delete", "prepared query", id=query_id)
         case AdmitNode(token):
             yield from (Change("admit", "node", each.node, token.accessor_id) for each in token.node_identities)
+        case NoteMember(accessor_id):
+            yield Change("renew", "node", id=accessor_id)
+        case SetSecrets():
+            yield Change("set", "secrets of the cluster")
         case RestorePart():
             yield Change("restore", "backup")
         case SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens():

@@ -19,7 +19,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
-from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
@@ -43,7 +43,7 @@ from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.errors import PermissionDenied
 
 WRITE: Final = Level.WRITE
-_INTERNAL: Final = frozenset({RestorePart, SetAccess, RemoveAccess, BeginAccess, ExpireTokens, AdmitNode})
+_INTERNAL: Final = frozenset({RestorePart, SetAccess, RemoveAccess, BeginAccess, ExpireTokens, AdmitNode, NoteMember, SetSecrets})
 """Only the servers themselves propose these, after checks of their own."""
 
 
@@ -102,7 +102,7 @@ class _Rights:
                 self._write_stored_query(query.id)
             case RemoveQuery(query_id):
                 self._write_stored_query(query_id)
-            case RestorePart() | SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens() | AdmitNode():
+            case RestorePart() | SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens() | AdmitNode() | NoteMember() | SetSecrets():
                 raise PermissionDenied("Permission denied: only a server may propose this command")
             case _:
                 assert_never(command)

@@ -11,7 +11,8 @@ from sortedcontainers import SortedList
 
 from rostra.catalog.store.tables import Changing, Table
 from rostra.catalog.store.undo import Journal
-from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Token, digest
+from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Secrets, Token, digest
+from rostra.common.model.admission import Heritage, node_accessor
 from rostra.common.model.topics import ACCESS_TOPIC
 
 R = TypeVar("R", bound=Changing)
@@ -103,6 +104,8 @@ class AccessTables:
         self.auth_methods: AccessTable[AuthMethod] = AccessTable(journal, lambda method: method.name.lower())
         self.binding_rules: AccessTable[BindingRule] = AccessTable(journal, lambda rule: rule.id.lower())
         self.bootstraps: AccessTable[Bootstrap] = AccessTable(journal, lambda bootstrap: ONLY)
+        self.secrets: AccessTable[Secrets] = AccessTable(journal, lambda secrets: ONLY)
+        """Not among the ``RECORDS``: no restore replaces them."""
         self.by_kind: Mapping[AccessKind, AccessTable[Any]] = {
             AccessKind.POLICY: self.policies,
             AccessKind.ROLE: self.roles,
@@ -111,10 +114,26 @@ class AccessTables:
             AccessKind.BINDING_RULE: self.binding_rules,
         }
 
+    @property
+    def heritage(self) -> Heritage | None:
+        """The secrets of the cluster. None unless it admits its nodes, and all servers have version 0.4."""
+        secrets = self.secrets.get(ONLY)
+        return None if secrets is None else secrets.heritage
+
+    def member(self, node: str) -> Token | None:
+        """The token of the admitted node with this name. It has no ``membership`` until the node reports to a cluster with a
+        ``heritage``."""
+        return self.tokens.get(node_accessor(node))
+
     def find(self, kind: AccessKind, record_id: str) -> AccessRecord | None:
         """The record of that kind with that ID, or name of an auth method."""
         found: AccessRecord | None = self.by_kind[kind].get(record_id.lower())
         return found
+
+
+def member_name(token: Token) -> str:
+    """The node whose credential the token is; empty for any other token."""
+    return next((each.node for each in token.node_identities if node_accessor(each.node) == token.accessor_id.lower()), "")
 
 
 def access_key(record: AccessRecord) -> str:

@@ -14,6 +14,8 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
+from rostra.common.model.admission import Heritage
+
 RESERVED: Final = "00000000-0000-0000-0000-0000000000"
 """IDs with this prefix belong to the built-in records."""
 MANAGEMENT_POLICY: Final = f"{RESERVED}01"
@@ -98,6 +100,19 @@ class Invitation(Struct, frozen=True):
     uses: int = 0
 
 
+class Membership(Struct, frozen=True):
+    """What the servers know of an admitted node. The fields are described at ``AclMembership`` in acl.proto."""
+
+    is_server: bool = False
+    invitation_id: str = ""
+    key: bytes = b""
+    address: str = ""
+    renewed_ns: int = 0
+    seen_ns: int = 0
+    epoch: int = 0
+    fetches_keys: bool = False
+
+
 class Token(Struct, frozen=True):
     """A credential. ``secret_id`` is what a request carries; ``accessor_id`` names the token and grants nothing. Times are in nanoseconds
     since 1970; the expiration time is 0 for a token that does not expire."""
@@ -119,6 +134,7 @@ class Token(Struct, frozen=True):
     origin: str = ""
     name: str = ""
     invitation: Invitation | None = None
+    membership: Membership | None = None
 
     def __repr__(self) -> str:
         """Without the secret, so that it gets into no log or error."""
@@ -197,6 +213,15 @@ class Bootstrap(Struct, frozen=True):
     modify_index: int = 0
 
 
+class Secrets(Struct, frozen=True):
+    """The present secrets of a cluster that admits its nodes. ``since_ns`` is the time of the log at which it got the first ones."""
+
+    heritage: Heritage
+    create_index: int = 0
+    modify_index: int = 0
+    since_ns: int = 0
+
+
 class SetAccess(Struct, frozen=True):
     """Replaces a record as a whole, or creates one if ``create`` is set. An auth method is created or replaced in either case."""
 
@@ -235,7 +260,21 @@ class AdmitNode(Struct, frozen=True):
     date_ns: int = 0
 
 
-AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode
+class NoteMember(Struct, frozen=True):
+    """Replaces the membership in the token of a node, if that is still the one with this create index."""
+
+    accessor_id: str
+    create_index: int
+    membership: Membership
+
+
+class SetSecrets(Struct, frozen=True):
+    """Replaces the secrets. Their epoch must follow the present one, so of two changes that were decided at once, one is refused."""
+
+    heritage: Heritage
+
+
+AccessCommand: TypeAlias = SetAccess | RemoveAccess | BeginAccess | ExpireTokens | AdmitNode | NoteMember | SetSecrets
 
 
 class TokenGrants(Struct, frozen=True):

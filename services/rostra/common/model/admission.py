@@ -12,6 +12,8 @@ from rostra.common.model.members import Member
 
 ADMISSION_TAG: Final = "admit"
 """The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``."""
+NODE_URI: Final = "rostra:node:"
+"""With the node's name in lower case, an alternative name in its certificate. Servers before version 0.4 leave it out."""
 
 
 class Issuer(NamedTuple):
@@ -21,13 +23,26 @@ class Issuer(NamedTuple):
     authority: str
 
 
-class Heritage(Struct, frozen=True, rename="pascal"):
-    """What a new server needs to belong to the cluster. The first two fields are in PEM; the primary gossip key comes first."""
+class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
+    """The secrets that the servers share, which is all that a new one needs. Certificates and keys are in PEM. The fields are described
+    at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the log has them."""
 
     authority: str
     authority_key: str
     gossip_keys: tuple[bytes, ...]
     domain: str
+    epoch: int = 0
+    former_authorities: tuple[str, ...] = ()
+    bridges: tuple[str, ...] = ()
+    trusts_former: bool = False
+    next_gossip_key: bytes = b""
+    seal_to: str = ""
+    ancestors: tuple[str, ...] = ()
+
+    @property
+    def trusted(self) -> tuple[str, ...]:
+        """The authorities whose certificates are accepted."""
+        return (self.authority, *self.former_authorities[: self.trusts_former])
 
     def __repr__(self) -> str:
         return "Heritage()"
@@ -47,4 +62,4 @@ def issuer_of(server: Member) -> Issuer | None:
 
 def node_accessor(node: str) -> str:
     """The accessor ID of the token of an admitted node. It follows from the name, so a name has at most one such token."""
-    return str(uuid.uuid5(uuid.NAMESPACE_URL, f"rostra:node:{node.lower()}"))
+    return str(uuid.uuid5(uuid.NAMESPACE_URL, NODE_URI + node.lower()))

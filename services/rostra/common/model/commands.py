@@ -19,7 +19,7 @@ from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError, Message
 from msgspec import Struct
 
-from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
+from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.access_rules import check_access_record, check_begin_access, check_remove_access, check_set_access, level_of_record
 from rostra.common.model.authors import AUTHOR_LEVEL, UNKNOWN, Author, encode_author
 from rostra.common.model.autopilot import AutopilotChange
@@ -45,10 +45,14 @@ from rostra.common.model.proto_access import (
     begin_access_to_proto,
     expire_tokens_from_proto,
     expire_tokens_to_proto,
+    note_member_from_proto,
+    note_member_to_proto,
     remove_access_from_proto,
     remove_access_to_proto,
     set_access_from_proto,
     set_access_to_proto,
+    set_secrets_from_proto,
+    set_secrets_to_proto,
 )
 from rostra.common.model.proto_keys import (
     create_session_from_proto,
@@ -95,6 +99,7 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.AclToken.invitation": 3,
     "rostra.v1.AclAuthMethod.token_name_format": 3,
     "rostra.v1.AdmitNode.date_ns": 4,
+    "rostra.v1.AclToken.membership": 4,
     **{f"rostra.v1.CheckDefinition.{kind.field}": kind.level for kind in CHECK_KINDS if kind.level > 1},
 }
 """The levels of fields that were added to commands or records after level 1. The key is the field's full name in the contract, for example
@@ -330,6 +335,8 @@ COMMANDS: Final[Sequence[CommandType[Any]]] = (
     CommandType("set_query", SetQuery, 2, set_query_to_proto, set_query_from_proto, check_set_query),
     CommandType("remove_query", RemoveQuery, 2, remove_query_to_proto, remove_query_from_proto, check_remove_query),
     CommandType("admit_node", AdmitNode, 3, admit_node_to_proto, admit_node_from_proto, lambda command: check_access_record(command.token)),
+    CommandType("note_member", NoteMember, 4, note_member_to_proto, note_member_from_proto, lambda command: None),
+    CommandType("set_secrets", SetSecrets, 4, set_secrets_to_proto, set_secrets_from_proto, lambda command: None),
 )
 _BY_TYPE: Final = {each.type: each for each in COMMANDS}
 _BY_FIELD: Final = {each.field: each for each in COMMANDS}

@@ -19,16 +19,21 @@ from rostra.common.model.access import (
     ExpireTokens,
     Invitation,
     Link,
+    Membership,
     NodeIdentity,
+    NoteMember,
     Policy,
     RemoveAccess,
     Role,
+    Secrets,
     ServiceIdentity,
     SetAccess,
+    SetSecrets,
     TemplatedPolicy,
     Token,
     TokenGrants,
 )
+from rostra.common.model.admission import Heritage
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2, command_pb2
 
@@ -108,6 +113,7 @@ def token_to_proto(token: Token) -> acl_pb2.AclToken:
         origin=token.origin,
         name=token.name,
         invitation=acl_pb2.AclInvitation(**asdict(token.invitation)) if token.invitation is not None else None,
+        membership=acl_pb2.AclMembership(**asdict(token.membership)) if token.membership is not None else None,
     )
 
 
@@ -130,11 +136,16 @@ def token_from_proto(message: acl_pb2.AclToken) -> Token:
         origin=message.origin,
         name=message.name,
         invitation=_invitation_from_proto(message.invitation) if message.HasField("invitation") else None,
+        membership=_membership_from_proto(message.membership) if message.HasField("membership") else None,
     )
 
 
 def _invitation_from_proto(message: acl_pb2.AclInvitation) -> Invitation:
     return Invitation(message.for_servers, message.max_uses, message.uses)
+
+
+def _membership_from_proto(message: acl_pb2.AclMembership) -> Membership:
+    return Membership(*(getattr(message, name) for name in Membership.__struct_fields__))
 
 
 def auth_method_to_proto(method: AuthMethod) -> acl_pb2.AclAuthMethod:
@@ -287,6 +298,36 @@ def admit_node_to_proto(command: AdmitNode) -> command_pb2.AdmitNode:
 
 def admit_node_from_proto(message: command_pb2.AdmitNode) -> AdmitNode:
     return AdmitNode(token_from_proto(message.token), message.invitation_id, message.replaced_index, message.date_ns)
+
+
+def note_member_to_proto(command: NoteMember) -> command_pb2.NoteMember:
+    membership = acl_pb2.AclMembership(**asdict(command.membership))
+    return command_pb2.NoteMember(accessor_id=command.accessor_id, create_index=command.create_index, membership=membership)
+
+
+def note_member_from_proto(message: command_pb2.NoteMember) -> NoteMember:
+    return NoteMember(message.accessor_id, message.create_index, _membership_from_proto(message.membership))
+
+
+def set_secrets_to_proto(command: SetSecrets) -> command_pb2.ClusterSecrets:
+    return command_pb2.ClusterSecrets(**asdict(command.heritage))
+
+
+def set_secrets_from_proto(message: command_pb2.ClusterSecrets) -> SetSecrets:
+    values: list[Any] = [getattr(message, name) for name in Heritage.__struct_fields__]
+    values = [each if isinstance(each, str | bytes | int) else tuple(each) for each in values]
+    return SetSecrets(Heritage(*values))
+
+
+def secrets_to_proto(record: Secrets) -> command_pb2.AccessSecrets:
+    secrets = set_secrets_to_proto(SetSecrets(record.heritage))
+    return command_pb2.AccessSecrets(
+        secrets=secrets, create_index=record.create_index, modify_index=record.modify_index, since_ns=record.since_ns
+    )
+
+
+def secrets_from_proto(message: command_pb2.AccessSecrets) -> Secrets:
+    return Secrets(set_secrets_from_proto(message.secrets).heritage, message.create_index, message.modify_index, message.since_ns)
 
 
 def _links_to_proto(links: Iterable[Link]) -> list[acl_pb2.AclLink]:

@@ -84,9 +84,11 @@ COMMANDS: Final[Mapping[str, Fields]] = {
     "begin_access": {"token": new_token(new_id())["set_access"]["record"]["token"]},
     "expire_tokens": {},
     "admit_node": {"token": new_token(new_id())["set_access"]["record"]["token"]},
+    "note_member": {"accessor_id": new_id()},
+    "set_secrets": {"epoch": 1},
 }
 """Each kind of command, for the stream of writes."""
-OF_SERVERS: Final = ("restore", "set_access", "remove_access", "begin_access", "expire_tokens", "admit_node")
+OF_SERVERS: Final = ("restore", "set_access", "remove_access", "begin_access", "expire_tokens", "admit_node", "note_member", "set_secrets")
 """The stream takes these from nobody."""
 
 

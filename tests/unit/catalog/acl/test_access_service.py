@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.catalog.acl.admissions import AdmissionSettings
+from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import (
     ANONYMOUS_TOKEN,

@@ -10,7 +10,7 @@ from rostra.common.backup.consul_fields import NAMES, _fields
 from rostra.common.backup.frames import CONTENT
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import PlacedService
-from rostra.common.model.access import AuthMethod, Policy, SetAccess
+from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
 from rostra.common.model.commands import encode_command
 from rostra.common.model.keys import KeyValue
@@ -60,7 +60,7 @@ def test_equal_states_have_equal_bytes() -> None:
 
 
 def test_each_frame_of_the_state_is_in_backups_or_belongs_to_this_log() -> None:
-    of_this_log = {"preamble", "trailer", "topic_index", "result", "staged", "lock_delay", "key_deletion"}
+    of_this_log = {"preamble", "trailer", "topic_index", "result", "staged", "lock_delay", "key_deletion", "secrets"}
     assert set(command_pb2.StateFrame.DESCRIPTOR.fields_by_name) == {*CONTENT, *of_this_log}
     assert (*(row.frame for row in RECORDS), "autopilot") == CONTENT
 
@@ -70,6 +70,7 @@ def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
     kinds = types_in(stored(every_field()))
     assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_own} == {
         "Token.invitation", "Invitation.for_servers", "Invitation.max_uses", "Invitation.uses",
+        "Token.membership", *(f"Membership.{name}" for name in Membership.__struct_fields__),
         "Check.status_since_ns", "CheckDefinition.h2ping_plaintext", "CheckDefinition.success_before_passing",
         "CheckDefinition.failures_before_critical", "CheckDefinition.failures_before_warning", "Session.owns_node", "Policy.origin",
         "Role.origin", "Token.origin", "Bootstrap.accessor_id", "Bootstrap.create_index", "ServiceQuery.written_empty",

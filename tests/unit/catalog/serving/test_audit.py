@@ -29,13 +29,17 @@ from rostra.common.model.access import (
     BindingRule,
     ExpireTokens,
     Link,
+    Membership,
     NodeIdentity,
+    NoteMember,
     Policy,
     Role,
     SetAccess,
+    SetSecrets,
     Token,
 )
 from rostra.common.model.access import RemoveAccess as Remove
+from rostra.common.model.admission import Heritage
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
@@ -101,6 +105,8 @@ TOUCHED: list[tuple[Command, list[Change]]] = [
     (Remove(AccessKind.AUTH_METHOD, "k8s"), [Change("delete", "auth method", id="k8s")]),
     (BeginAccess(Token(ID, "SECRET")), [Change("bootstrap", "token", id=ID)]),
     (AdmitNode(Token("accessor", "secret", node_identities=(NodeIdentity("a", "dc1"),))), [Change("admit", "node", "a", "accessor")]),
+    (NoteMember("accessor", 1, Membership()), [Change("renew", "node", id="accessor")]),
+    (SetSecrets(Heritage("a", "k", (), "consul.")), [Change("set", "secrets of the cluster")]),
     (ExpireTokens(), [Change("expire", "token")]),
 ]
 

@@ -10,7 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from rostra.common.model.access import AccessKind, AdmitNode, BeginAccess, ExpireTokens, Policy, RemoveAccess, SetAccess, Token
+from rostra.common.model.access import (
+    AccessKind,
+    AdmitNode,
+    BeginAccess,
+    ExpireTokens,
+    Membership,
+    NoteMember,
+    Policy,
+    RemoveAccess,
+    SetAccess,
+    SetSecrets,
+    Token,
+)
+from rostra.common.model.admission import Heritage
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import CommandGroup
@@ -95,6 +108,8 @@ ALL = [
     BeginAccess(),
     ExpireTokens(),
     AdmitNode(Token(ID_1, "secret")),
+    NoteMember(ID_1, 1, Membership()),
+    SetSecrets(Heritage("a", "k", (), "consul.")),
 ]
 READS_ALL = " ".join(f'{each}_prefix "" {{ policy = "read" }}' for each in ("key", "node", "query", "service", "session"))
 
