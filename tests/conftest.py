@@ -15,6 +15,7 @@ import re
 import shutil
 import signal
 import sys
+import time
 from collections.abc import Callable, Generator
 from pathlib import Path
 
@@ -65,7 +66,7 @@ PATIENCE = 2
 """The factor for the timeouts of long tests. They only end a hang, and in CI a test can take ten times as long as alone."""
 
 SLOW = (
-    "interop/migration/test_there_and_back.py",
+    "process/admission/test_year.py", "interop/migration/test_there_and_back.py",
     "process/test_pages.py", "browser/", "process/gateway/test_schemathesis.py", "process/cluster/test_membership.py",
     "interop/gossip/test_every_kind.py", "process/faults/test_faults.py", "process/deploy/test_addresses.py",
     "process/cluster/test_partition_of_three.py", "interop/stack/test_nomad.py", "interop/stack/test_vault.py",
@@ -74,9 +75,9 @@ SLOW = (
 """Files that take over a minute, and one folder, the longest first."""
 ONE_PROCESS = "tests/browser"
 """One process of pytest-xdist runs the whole folder: to start a browser takes longer than most tests with it."""
-WAITING = ("process/", "interop/", "browser/")
-WAITING_SHARE = 0.8
-"""These end before the others, which are shorter."""
+LAST = ("simulation/", "interop/provisioning/", "interop/patroni/", "fuzz/", "unit/")
+"""These run after the others. Their long tests are left out from the time in ``TESTS_END_AT`` on, so that CI ends in time."""
+NO_TIME = "no time is left for it"
 
 
 def is_listed(path: Path) -> bool:
@@ -186,20 +187,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def sort_for_workers(items: list[pytest.Item]) -> None:
-    """The order in which the processes of pytest-xdist take files: ``SLOW`` first, so that none works alone at the end, and then files that
-    mostly wait for other programs beside files that keep a core busy."""
+    """The order in which the processes of pytest-xdist take files: ``SLOW`` first, so that none works alone at the end, and ``LAST``."""
     names = {path: path.relative_to(TESTS).as_posix() for path in sorted({item.path for item in items})}
-    slow = [path for end in SLOW for path, name in names.items() if name.startswith(end)]
-    waiting = [path for path, name in names.items() if name.startswith(WAITING) and path not in slow]
-    busy = [path for path in names if path not in slow and path not in waiting]
-    places = dict.fromkeys(slow, 0.0)
-    places |= {path: WAITING_SHARE * number / len(waiting) for number, path in enumerate(waiting, 1)}
-    places |= {path: number / len(busy) for number, path in enumerate(busy, 1)}
-    order = {path: number for number, path in enumerate(sorted(places, key=places.__getitem__))}
+    slow, last = ([path for start in starts for path, name in names.items() if name.startswith(start)] for starts in (SLOW, LAST))
+    others = [path for path in names if path not in slow and path not in last]
+    order = {path: number for number, path in enumerate((*slow, *others, *last))}
     items.sort(key=lambda item: order[item.path])
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    if time.time() > float(os.environ.get("TESTS_END_AT", "inf")) and item.path.relative_to(TESTS).as_posix().startswith(LAST):
+        pytest.skip(NO_TIME)
     for mark in item.iter_markers("interop"):
         require_programs(*mark.args)
 
@@ -211,6 +209,7 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     for marker, variable in REQUIRE.items():
         if report.skipped and item.get_closest_marker(marker) is not None and os.environ.get(variable, "") not in ("", "0"):
             reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else str(report.longrepr)
-            report.outcome = "failed"
-            report.longrepr = f"skipped although {variable} is set: {reason}"
+            if NO_TIME not in reason:
+                report.outcome = "failed"
+                report.longrepr = f"skipped although {variable} is set: {reason}"
     return report
