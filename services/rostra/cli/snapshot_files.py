@@ -1,44 +1,48 @@
-"""The file or pipe from which a command reads a backup."""
+"""The file, pipe, folder or bucket from which a command reads a backup."""
 
 from __future__ import annotations
 
-import os
-import stat
 import sys
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager, nullcontext
-from functools import partial
 from typing import NamedTuple
 
-from rostra.cli.output import Progress, opened, reason_of
-from rostra.errors import BadRequest
+from rostra.cli.flags import Parser
+from rostra.cli.output import Progress, complain
+from rostra.common.backup.sources import KEY_VARIABLE, StoredBackup, open_stored, parts_of, plain_parts, size_of
 
-PART_BYTES = 128 * 1024
 STANDARD_INPUT = ("-", "/dev/stdin")
 
 
 class Source(NamedTuple):
-    """The bytes of a file. A pipe has no ``size``."""
+    """The bytes of the plain file. A pipe and a sealed file have no ``size``."""
 
     parts: Iterator[bytes]
     size: int | None
+    is_sealed: bool = False
+
+
+def add_key_flag(parser: Parser) -> None:
+    parser.value("key-file", f"The file with the key of a sealed backup; by default {KEY_VARIABLE}.", metavar="path")
 
 
 @contextmanager
-def snapshot_file(path: str, doing: str) -> Iterator[Source]:
-    """Opens a file, or standard input for ``-``. A bar with the word ``doing`` shows how much of it is read."""
-    with nullcontext(sys.stdin.buffer) if path in STANDARD_INPUT else opened(path, "snapshot file") as file:
-        status = os.fstat(file.fileno())
-        size = status.st_size - file.tell() if stat.S_ISREG(status.st_mode) else None
+def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]:
+    """Opens a backup as ``open_backup`` does, or standard input for ``-``. A bar with the word ``doing`` shows how much of it is read."""
+    with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path) as stored:
+        if stored.name != path:
+            complain(f"The newest backup is {stored.name}")
 
         def parts() -> Generator[bytes]:
-            with Progress(doing, size) as progress:
-                try:
-                    for part in iter(partial(file.read, PART_BYTES), b""):
-                        progress.advance(len(part))
-                        yield part
-                except OSError as error:
-                    raise BadRequest(f"Error reading snapshot file: {path}: {reason_of(error)}") from None
+            with Progress(doing, stored.size) as progress:
+                for part in stored.parts:
+                    progress.advance(len(part))
+                    yield part
 
         with closing(parts()) as each:
-            yield Source(each, size)
+            plain, is_sealed = plain_parts(stored.name, each, key_file)
+            yield Source(plain, None if is_sealed else stored.size, is_sealed)
+
+
+def _standard_input(name: str) -> StoredBackup:
+    return StoredBackup(name, parts_of(sys.stdin.buffer, name), size_of(sys.stdin.buffer))

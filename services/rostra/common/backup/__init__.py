@@ -8,5 +8,8 @@ reads them.
 ``consul_state``   the state in Consul's format
 ``soundness``      what a record needs to be restored
 ``reader``         the records of a file of either format
-``schedule``       the gossip tag of scheduled backups, and the syntax of their destination
+``schedule``       the gossip tag of scheduled backups, the syntax of their destination, and their names
+``seal``           encrypts a file in the format of age, whose keys are written in ``bech32``
+``places``         lists and reads a folder, or a bucket of S3
+``sources``        finds the backup that a person names, and opens its seal
 """

@@ -41,6 +41,7 @@ SMALL_BYTES: Final = 4 << 20
 """Maximum size of the other members, and of the padding at the end."""
 
 GZIP_MAGIC: Final = b"\x1f\x8b"
+SEALED_MAGIC: Final = b"age-encryption.org/"
 
 _BLOCK: Final = tarfile.BLOCKSIZE
 _GZIP: Final = 16 + zlib.MAX_WBITS
@@ -198,14 +199,18 @@ class ArchiveReader:
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Yields the parts of the state in ``data``, in small pieces, which may be empty. The caller must iterate to the end."""
-        self._head = (self._head + data[:2])[:2]
+        self._head += data[: len(SEALED_MAGIC) - len(self._head)]
         while data:
             if self._inflater.eof:
                 raise BadSnapshot("the snapshot has bytes after its end")
             try:
                 self._buffer += self._inflater.decompress(data, INFLATED_AT_ONCE)
             except zlib.error:
-                if self._head == GZIP_MAGIC:
+                if SEALED_MAGIC.startswith(self._head):
+                    raise BadSnapshot(
+                        "the snapshot is sealed, and servers cannot open it: use rostra snapshot restore -key-file KEY FILE"
+                    ) from None
+                if self._head.startswith(GZIP_MAGIC):
                     raise BadSnapshot("the snapshot is damaged: it cannot be decompressed") from None
                 raise BadSnapshot("the file is no snapshot: it is not compressed by gzip") from None
             data = self._inflater.unconsumed_tail or self._inflater.unused_data

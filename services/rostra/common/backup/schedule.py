@@ -1,12 +1,17 @@
-"""The gossip tag in which a server tells all nodes how its scheduled backups go, and the syntax of their destination. Pure."""
+"""The gossip tag in which a server tells all nodes how its scheduled backups go, the syntax of their destination, and their names. Pure."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 TAG: Final = "backup"
+ENDING: Final = ".snap"
+SEALED_ENDING: Final = ".snap.age"
+_STAMP: Final = "%Y%m%dT%H%M%SZ"
+_NAME: Final = re.compile(r"(.+-)([0-9]{8}T[0-9]{6}Z)\.snap(\.age)?")
 _VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:.*)?")
 _S3: Final = re.compile(r"s3://([A-Za-z0-9._-]{3,255})(?:/(.*))?")
 
@@ -37,3 +42,16 @@ def bucket_and_prefix(destination: str) -> tuple[str, str] | None:
     if "://" in destination or destination.lower().startswith("s3:"):
         raise ValueError("expected a folder, or s3://BUCKET/PREFIX")
     return None
+
+
+def file_name(prefix: str, time_s: int, *, is_sealed: bool) -> str:
+    """The name of a scheduled backup. ``prefix`` is ``DATACENTER-CLUSTER-SERVER-``."""
+    return prefix + datetime.fromtimestamp(time_s, UTC).strftime(_STAMP) + (SEALED_ENDING if is_sealed else ENDING)
+
+
+def prefix_and_time(name: str) -> tuple[str, int] | None:
+    """The reverse of ``file_name``; None for any other name."""
+    try:
+        return (found[1], int(datetime.fromisoformat(found[2]).timestamp())) if (found := _NAME.fullmatch(name)) else None
+    except ValueError:
+        return None

@@ -1,0 +1,96 @@
+"""The places of backups: a folder, or a prefix in a bucket of S3. Every method blocks. A bucket also raises the errors of botocore."""
+
+from __future__ import annotations
+
+import logging
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Any, NamedTuple
+
+from rostra.common.aws import configured_region
+
+
+class Stored(NamedTuple):
+    """A file. ``time_s`` is a Unix time."""
+
+    name: str
+    size: int
+    time_s: int
+
+
+class Folder:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def where(self, name: str) -> str:
+        return str(self._path / name)
+
+    def files(self, prefix: str = "") -> list[Stored]:
+        """The files whose names begin with ``prefix``."""
+        found = []
+        for path in self._path.iterdir():
+            with suppress(FileNotFoundError):  # its server has just deleted it
+                if path.name.startswith(prefix) and path.is_file():
+                    status = path.stat()
+                    found.append(Stored(path.name, status.st_size, int(status.st_mtime)))
+        return found
+
+    def read(self, name: str) -> tuple[IO[bytes], int]:
+        """The open file, which the caller closes, and its size."""
+        file = (self._path / name).open("rb")
+        return file, os.fstat(file.fileno()).st_size
+
+
+class Bucket:
+    """As ``Folder``. botocore takes keys and endpoint from the environment, the files in ``~/.aws``, the task or the instance."""
+
+    def __init__(self, bucket: str, prefix: str) -> None:
+        self._bucket = bucket
+        self._prefix = prefix
+        self._session: Any = None
+        self._client: Any = None
+        self._settings: list[bytes] = []
+        """The content of the files in ``~/.aws`` when the session began."""
+
+    def where(self, name: str) -> str:
+        return f"s3://{self._bucket}/{self._prefix}{name}"
+
+    def files(self, prefix: str = "") -> list[Stored]:
+        pages = self._connect().get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix + prefix, Delimiter="/")
+        return [
+            Stored(each["Key"].removeprefix(self._prefix), each["Size"], int(each["LastModified"].timestamp()))
+            for page in pages
+            for each in page.get("Contents", ())
+        ]
+
+    def read(self, name: str) -> tuple[IO[bytes], int]:
+        answer = self._connect().get_object(Bucket=self._bucket, Key=self._prefix + name)
+        return answer["Body"], answer["ContentLength"]
+
+    def _connect(self) -> Any:
+        """The client. It is kept until the files in ``~/.aws`` change: a session is 15 MB in cycles, which an agent collects late."""
+        from botocore.config import Config
+        from botocore.exceptions import NoCredentialsError
+        from botocore.session import Session
+
+        if self._session is None or self._settings != _settings(self._session):
+            logging.getLogger("botocore").setLevel(logging.WARNING)  # its debug lines have the headers of requests
+            session = Session()
+            if self._session is not None:
+                session.register_component("data_loader", self._session.get_component("data_loader"))  # it has most of the 15 MB
+            self._session, self._settings, self._client = session, _settings(session), None
+        if self._client is None:
+            if self._session.get_credentials() is None:  # a client would never look for them again
+                raise NoCredentialsError
+            config = Config(connect_timeout=5, read_timeout=60, retries={"total_max_attempts": 2})
+            self._client = self._session.create_client("s3", configured_region(self._session), config=config)
+        return self._client
+
+
+def _settings(session: Any) -> list[bytes]:
+    found = []
+    for name in ("credentials_file", "config_file"):
+        with suppress(OSError):
+            found.append(Path(os.path.expanduser(session.get_config_variable(name))).read_bytes())
+    return found

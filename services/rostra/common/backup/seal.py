@@ -1,0 +1,232 @@
+"""Sealed backups: the format of age, version 1, with X25519 recipients (https://age-encryption.org/v1). Both directions are streams.
+
+A *recipient* is the public half of a key, ``age1…``. The private half, ``AGE-SECRET-KEY-1…``, is a line of a key file.
+"""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import os
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain
+from typing import Final
+
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
+
+from rostra.common.backup import bech32
+from rostra.common.backup.archive import SEALED_MAGIC, BadSnapshot
+from rostra.errors import BadRequest
+
+CHUNK_BYTES: Final = 64 * 1024
+TAG_BYTES: Final = 16
+NONCE_BYTES: Final = 16
+FILE_KEY_BYTES: Final = 16
+KEY_BYTES: Final = 32
+MAX_HEADER_BYTES: Final = 64 * 1024
+
+_PUBLIC: Final = "age"
+_PRIVATE: Final = "age-secret-key-"
+_VERSION: Final = SEALED_MAGIC + b"v1"
+_STANZA: Final = re.compile(rb"->((?: [!-~]+)+)\n((?:[A-Za-z0-9+/]{64}\n)*[A-Za-z0-9+/]{0,63})\n")
+_HEADER_END: Final = re.compile(rb"\n--- ([A-Za-z0-9+/]{43})\n.{%d}" % NONCE_BYTES, re.DOTALL)
+_DAMAGED_HEADER: Final = "the sealed snapshot is damaged or cut off: its header cannot be read"
+
+
+class WrongKey(BadRequest):
+    """None of the keys opens the file."""
+
+
+def new_key() -> tuple[str, str]:
+    """The text of a new key file, and its recipient."""
+    key = X25519PrivateKey.generate()
+    recipient = recipient_of(key)
+    return f"# public key: {recipient}\n{bech32.encode(_PRIVATE, key.private_bytes_raw()).upper()}\n", recipient
+
+
+def recipient_of(key: X25519PrivateKey) -> str:
+    return bech32.encode(_PUBLIC, key.public_key().public_bytes_raw())
+
+
+def public_key(recipient: str) -> X25519PublicKey:
+    """Raises ``ValueError``. Its message does not quote the text, which may be a private key."""
+    if (data := bech32.decode(_PUBLIC, recipient, KEY_BYTES)) is not None:
+        key = X25519PublicKey.from_public_bytes(data)
+        with suppress(ValueError):  # a point of low order
+            X25519PrivateKey.generate().exchange(key)
+            return key
+    raise ValueError("expected the public half of a backup key, which begins with age1")
+
+
+def private_keys(text: str) -> list[X25519PrivateKey]:
+    """The keys in the text of a key file. Raises ``ValueError`` if it has none, or a line that is no key and no comment."""
+    keys = []
+    for number, line in enumerate(map(str.strip, text.splitlines()), 1):
+        if line and not line.startswith("#"):
+            if (data := bech32.decode(_PRIVATE, line, KEY_BYTES)) is None:
+                raise ValueError(f"line {number} is damaged, or is no key that begins with AGE-SECRET-KEY-1")
+            keys.append(X25519PrivateKey.from_private_bytes(data))
+    if not keys:
+        raise ValueError("it has no key")
+    return keys
+
+
+class Sealer:
+    """Seals one file. It knows the key of that file, so it can also read the file back without a private key."""
+
+    def __init__(self, recipient: str) -> None:
+        theirs, ours = public_key(recipient), X25519PrivateKey.generate()
+        share, file_key, nonce = ours.public_key().public_bytes_raw(), os.urandom(FILE_KEY_BYTES), os.urandom(NONCE_BYTES)
+        wrapped = _wrapper(ours.exchange(theirs), share, theirs).encrypt(bytes(12), file_key, None)
+        header = b"%s\n-> X25519 %s\n%s\n---" % (_VERSION, _base64(share), _base64(wrapped))
+        self._head = b"%s %s\n%s" % (header, _mac(file_key, header), nonce)
+        self._cipher = ChaCha20Poly1305(_derived(file_key, nonce, b"payload"))
+        self._is_used = False
+
+    def seal(self, pieces: Iterable[bytes]) -> Iterator[bytes]:
+        """The sealed file, in one step for each piece. A step may yield no bytes."""
+        assert not self._is_used, "a key seals only one file"
+        self._is_used = True
+        yield self._head
+        chunks = _Chunks(CHUNK_BYTES)
+        for piece in pieces:
+            yield b"".join(self._cipher.encrypt(*chunk, None) for chunk in chunks.feed(piece))
+        yield self._cipher.encrypt(*chunks.last(), None)
+
+    def reader(self) -> Opener:
+        """Opens the file that ``seal`` has made."""
+        return Opener(self._cipher, self._head)
+
+
+class Opener:
+    """Opens a file whose header is known. Its methods raise ``BadSnapshot``; the file is complete only when ``finish`` has returned."""
+
+    def __init__(self, cipher: ChaCha20Poly1305, head: bytes = b"") -> None:
+        self._cipher = cipher
+        self._head = head
+        """What must still come before the first chunk."""
+        self._chunks = _Chunks(CHUNK_BYTES + TAG_BYTES)
+
+    def feed(self, data: bytes) -> Iterator[bytes]:
+        if self._head:
+            if not self._head.startswith(data[: len(self._head)]):
+                raise BadSnapshot(_DAMAGED_HEADER)
+            self._head, data = self._head[len(data) :], data[len(self._head) :]
+        for chunk in self._chunks.feed(data):
+            yield self._opened(*chunk)
+
+    def finish(self) -> bytes:
+        """The last chunk."""
+        data = self._opened(*self._chunks.last())
+        if not data and self._chunks.count:
+            raise BadSnapshot("the sealed snapshot is damaged: its last chunk is empty")
+        return data
+
+    def _opened(self, nonce: bytes, chunk: bytes) -> bytes:
+        try:
+            return self._cipher.decrypt(nonce, chunk, None)
+        except InvalidTag:
+            raise BadSnapshot("the sealed snapshot is damaged or cut off") from None
+
+
+def seal(pieces: Iterable[bytes], recipient: str) -> Iterator[bytes]:
+    """See ``Sealer.seal``."""
+    return Sealer(recipient).seal(pieces)
+
+
+def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterator[bytes]:
+    """The plain file. The call reads the header, and raises ``WrongKey`` or ``BadSnapshot``. The iterator raises ``BadSnapshot``."""
+    rest, held = iter(pieces), b""
+    while (end := _HEADER_END.search(held, 0, MAX_HEADER_BYTES)) is None:
+        if len(held) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
+            raise BadSnapshot(_DAMAGED_HEADER)
+        held += piece
+    header = held[: end.start() + len(b"\n---")]
+    file_key = _file_key(header.removesuffix(b"---"), keys)
+    if not hmac.compare_digest(_mac(file_key, header), end[1]):
+        raise BadSnapshot(_DAMAGED_HEADER)
+    opener = Opener(ChaCha20Poly1305(_derived(file_key, end[0][-NONCE_BYTES:], b"payload")))
+
+    def plain() -> Iterator[bytes]:
+        for piece in chain([held[end.end() :]], rest):
+            yield from opener.feed(piece)
+        if last := opener.finish():
+            yield last
+
+    return plain()
+
+
+class _Chunks:
+    """Cuts a stream into chunks, each with its nonce. A full chunk is held back until more follows, because the last one is marked."""
+
+    def __init__(self, size: int) -> None:
+        self.count = 0
+        self._size = size
+        self._held = bytearray()
+
+    def feed(self, data: bytes) -> Iterator[tuple[bytes, bytes]]:
+        self._held += data
+        while len(self._held) > self._size:
+            chunk = self.count.to_bytes(11) + b"\x00", bytes(self._held[: self._size])
+            del self._held[: self._size]
+            self.count += 1
+            yield chunk
+
+    def last(self) -> tuple[bytes, bytes]:
+        return self.count.to_bytes(11) + b"\x01", bytes(self._held)
+
+
+def _file_key(header: bytes, keys: Sequence[X25519PrivateKey]) -> bytes:
+    for share, wrapped in _own_stanzas(header):
+        for key in keys:
+            try:
+                shared = key.exchange(X25519PublicKey.from_public_bytes(share))
+            except ValueError:  # a wrong length, or a point of low order
+                raise BadSnapshot(_DAMAGED_HEADER) from None
+            with suppress(InvalidTag):
+                return _wrapper(shared, share, key.public_key()).decrypt(bytes(12), wrapped, None)
+    raise WrongKey("it was sealed to another key")
+
+
+def _own_stanzas(header: bytes) -> list[tuple[bytes, bytes]]:
+    """The share and the wrapped file key of each stanza of the type X25519. Other types are ignored."""
+    if not header.startswith(_VERSION + b"\n"):
+        raise BadSnapshot("the sealed snapshot is damaged, or has another version of the format than age v1")
+    found, place = [], len(_VERSION) + 1
+    while place < len(header):
+        if (stanza := _STANZA.match(header, place)) is None:
+            raise BadSnapshot(_DAMAGED_HEADER)
+        place, (kind, *arguments) = stanza.end(), stanza[1].split()
+        if kind == b"X25519":
+            found.append((_from_base64(b" ".join(arguments), KEY_BYTES), _from_base64(stanza[2], FILE_KEY_BYTES + TAG_BYTES)))
+    return found
+
+
+def _wrapper(shared: bytes, share: bytes, recipient: X25519PublicKey) -> ChaCha20Poly1305:
+    return ChaCha20Poly1305(_derived(shared, share + recipient.public_bytes_raw(), _VERSION + b"/X25519"))
+
+
+def _mac(file_key: bytes, header: bytes) -> bytes:
+    return _base64(hmac.digest(_derived(file_key, b"", b"header"), header, "sha256"))
+
+
+def _derived(secret: bytes, salt: bytes, purpose: bytes) -> bytes:
+    return HKDF(SHA256(), KEY_BYTES, salt, purpose).derive(secret)
+
+
+def _base64(data: bytes) -> bytes:
+    return base64.b64encode(data).rstrip(b"=")
+
+
+def _from_base64(text: bytes, size: int) -> bytes:
+    """Only the canonical form is valid."""
+    with suppress(ValueError):
+        if len(data := base64.b64decode(text + b"==")) == size and _base64(data) == text:
+            return data
+    raise BadSnapshot(_DAMAGED_HEADER)
