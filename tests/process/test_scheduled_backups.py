@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from rostra.catalog.backup.destinations import Bucket
+from rostra.catalog.backup.destinations import BucketDestination
 from tests.process.gossip.test_auto_join import KEY_ID, NO_METADATA, REGION, SECRET, client_of, endpoint  # noqa: F401 (a fixture)
 from tests.process.harness.deployment import six_processes
 from tests.support.waiting import eventually
@@ -65,9 +65,9 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_tells(variables: di
 def test_an_object_that_comes_back_changed_is_removed(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
-    s3, bucket = with_bucket(variables, "unsafe"), Bucket("unsafe", "")
-    assert bucket.names("a") == []
+    s3, bucket = with_bucket(variables, "unsafe"), BucketDestination("unsafe", "")
+    assert bucket.files("a") == []
     monkeypatch.setattr(bucket._client, "put_object", lambda **_: s3.put_object(Bucket="unsafe", Key="a", Body=b"other"))
     with bucket.draft("a") as draft, pytest.raises(OSError, match="differs"):
         bucket.publish(draft, "a")
-    assert bucket.names("a") == []
+    assert bucket.files("a") == []

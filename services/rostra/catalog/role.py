@@ -7,6 +7,7 @@ import logging
 import random
 import time
 from collections.abc import Callable, Collection, Mapping
+from pathlib import Path
 
 from msgspec import Struct, field
 
@@ -91,6 +92,8 @@ class BackupSettings(Struct, frozen=True):
     to: str
     interval_s: float
     keep: int
+    keep_daily: int = 0
+    data_dir: Path | None = None
 
 
 class CatalogSettings(Struct, frozen=True, kw_only=True):
@@ -112,6 +115,8 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """None: this server was neither started with ``-init`` nor invited."""
     backups: BackupSettings | None = None
     """None: this server makes no scheduled backups."""
+    seal_to: str = ""
+    """The setting ``backup.seal_to``. It also holds for backups that are saved by hand."""
     value_bytes: Callable[[], int] = lambda: SMALL_VALUE_BYTES
     """Returns the size of the largest value of a key that this server proposes."""
     node_enforces: bool = False
@@ -214,6 +219,7 @@ class CatalogRole:
             leader=LeaderChannel(self._identity, self.leadership, self._connect, self._settings.hold_s),
             datacenters=DatacenterRouter(self._identity, self._gossip, self._connect, self._rng),
             heritage=self._heritage,
+            seal_to=settings.seal_to,
         )
         self.near_writer: CatalogWriter = (
             NearWriter(ClientWrites(parts)) if self.access.is_on or self.audit.is_on else OpenWriter(self.writes)
@@ -384,7 +390,9 @@ class CatalogRole:
             return
         from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
 
-        schedule = BackupSchedule(self._parts, settings.to, settings.interval_s, settings.keep)
+        schedule = BackupSchedule(
+            self._parts, settings.to, settings.interval_s, settings.keep, keep_daily=settings.keep_daily, data_dir=settings.data_dir
+        )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
             await announce(node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id)

@@ -120,6 +120,8 @@ TOOLS = {
     "move back": "Give a data folder back to Consul, with the services that rostra has now",
     "move check": "Show what a move from Consul would lose, and what to set",
     "snapshot inspect": "Check a saved file and show what is in it",
+    "snapshot keygen": "Make a key for sealed backups",
+    "snapshot list": "List the backups in a folder or a bucket",
     "tls ca create": "Make a certificate authority for a cluster",
     "tls cert create": "Make a certificate for an agent or a client",
     "validate": "Check configuration files and show the resulting settings",

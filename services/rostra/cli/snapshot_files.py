@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from rostra.cli.flags import Parser
 from rostra.cli.output import Progress, complain
-from rostra.common.backup.sources import KEY_VARIABLE, StoredBackup, open_stored, parts_of, plain_parts, size_of
+from rostra.common.backup.sources import KEY_VARIABLE, StoredBackup, open_stored, parts_of, peek_seal, size_of, unsealed
 
 STANDARD_INPUT = ("-", "/dev/stdin")
 
@@ -40,8 +40,8 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]
                     yield part
 
         with closing(parts()) as each:
-            plain, is_sealed = plain_parts(stored.name, each, key_file)
-            yield Source(plain, None if is_sealed else stored.size, is_sealed)
+            whole, is_sealed = peek_seal(each)
+            yield Source(unsealed(stored.name, whole, key_file), None, is_sealed) if is_sealed else Source(whole, stored.size)
 
 
 def _standard_input(name: str) -> StoredBackup:

@@ -17,6 +17,7 @@ Packages, each of which imports only those above it:
 Single modules:
 
 ``listening``       binds sockets; ``accepting`` limits their connections
+``aws``             the region of AWS
 ``client_tls``      TLS contexts for clients
 ``http_exchange``   an HTTP request and its response, for checks and logins
 ``durable``         writes files that survive a power failure; ``locks`` locks their folder

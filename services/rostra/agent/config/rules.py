@@ -12,7 +12,7 @@ from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics, did_you_mean
 from rostra.agent.config.roles import KEEPERS, SERVER_ROLES
 from rostra.agent.config.values import shown
-from rostra.common.backup.schedule import bucket_and_prefix
+from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
 from rostra.common.programs.look_ups import KEYS, LookUp, require_extra
 from rostra.common.shared_folder import own_folder
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
@@ -173,8 +173,17 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
 def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
     """The processes of a server may share their settings, so those without the catalog accept them silently."""
     values, origin = merged.values, merged.origin("backup.to")
+    if "backup.keep" in merged.given and "backup.keep_daily" not in merged.given:  # the disk may have room for just this many
+        merged.derive("backup.keep_daily", 0, merged.origin("backup.keep"))
+    if values["backup.seal_to"] not in ("", NOT_SEALED):
+        from rostra.common.backup.seal import public_key  # only a server that seals pays for it
+
+        try:
+            public_key(values["backup.seal_to"])
+        except ValueError as error:
+            diagnostics.problem(merged.origin("backup.seal_to"), f'backup.seal_to: {error}, or "{NOT_SEALED}"')
     if not values["backup.to"]:
-        if "backup.to" not in merged.given and (given := sorted({"backup.interval", "backup.keep"} & merged.given)):
+        if "backup.to" not in merged.given and (given := sorted({"backup.interval", "backup.keep", "backup.keep_daily"} & merged.given)):
             diagnostics.warn(merged.origin(given[0]), f"{given[0]} has no effect without backup.to: no backups are made")
         return
     if not 1 <= values["backup.interval"] <= 366 * 86400:  # 0 is not raised to a minimum: that would soon delete all older backups

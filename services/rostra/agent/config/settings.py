@@ -339,6 +339,8 @@ class Backups(Group, frozen=True):
     to: str
     interval_s: float
     keep: int
+    keep_daily: int
+    seal_to: str
 
 
 class Telemetry(Group, frozen=True):

@@ -5,6 +5,8 @@
 ``restore_upload``  checks an uploaded backup file and proposes its parts
 ``memory``          refuses a backup that is too large for the memory
 ``schedule``        makes, verifies and deletes the scheduled backups of this server
+``retention``       which of them stay; pure
+``sealing``         whether a backup is sealed, and has the secrets of the cluster
 ``destinations``    a folder, or a bucket of S3
 ``announcer``       tells all nodes how the scheduled backups go
 """

@@ -1,55 +1,50 @@
-"""Where scheduled backups are kept: a folder, or a bucket of S3. Every method blocks, so it is for a thread."""
+"""Writes scheduled backups to their place: a folder, or a bucket of S3. Every method blocks, so it is for a thread.
+
+Both classes have the same methods. The name of a file is only visible when the file is complete.
+"""
 
 from __future__ import annotations
 
-import base64
 import hashlib
-import logging
 import os
 import tempfile
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import IO, Any, Final, Protocol
+from typing import IO, Final
 
+from rostra.common.backup.places import Bucket, Folder, Stored
 from rostra.common.backup.schedule import bucket_and_prefix
 from rostra.common.durable import changing_folder, make_folder
 
 MB: Final = 1_000_000
 LEFT_FREE_BYTES: Final = (300 * MB, 3000 * MB)
-"""A backup leaves a tenth of its disk free, but within these limits. Below that, ``rostra status`` warns of the disk."""
+"""A backup leaves a tenth of the log's disk free, but within these limits. Below that, ``rostra status`` warns of the disk."""
 
 
-class Destination(Protocol):
-    """The name of a file is only visible when the file is complete."""
+class NoRoom(OSError):
+    """The disk lacks ``missing_bytes`` for the draft."""
 
-    kind: str
-
-    def names(self, prefix: str) -> list[str]:
-        """The names of the files that begin with ``prefix``."""
-
-    def draft(self, prefix: str) -> IO[bytes]:
-        """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
-
-    def publish(self, draft: IO[bytes], name: str) -> None:
-        """Stores the synced draft durably under the name."""
-
-    def discard(self, draft: IO[bytes]) -> None:
-        """Closes the draft, and removes what is left of it."""
-
-    def delete(self, name: str) -> None: ...
+    def __init__(self, message: str, missing_bytes: int) -> None:
+        super().__init__(message)
+        self.missing_bytes = missing_bytes
 
 
-def destination_at(text: str) -> Destination:
-    return Bucket(*parts) if (parts := bucket_and_prefix(text)) else Folder(Path(text))
+def destination_at(text: str) -> FolderDestination | BucketDestination:
+    return BucketDestination(*parts) if (parts := bucket_and_prefix(text)) else FolderDestination(Path(text))
+
+
+def check_room(draft: IO[bytes], final_size: int, data_dir: Path | None) -> None:
+    """Raises ``NoRoom`` unless the draft can grow to this size. The log's disk also needs room for a snapshot of the same state."""
+    disk = os.fstatvfs(draft.fileno())
+    least, most = LEFT_FREE_BYTES
+    free, needed = disk.f_bavail * disk.f_frsize, final_size - draft.tell()
+    reserve = 0 if _is_elsewhere(draft, data_dir) else max(least, min(disk.f_blocks * disk.f_frsize // 10, most)) + final_size
+    if disk.f_blocks and free < needed + reserve:
+        demand = f"leaves {reserve // MB} MB to the log" if reserve else f"needs at least {-(-final_size // MB)} MB"
+        raise NoRoom(f"the disk has {free // MB} MB free, and a backup {demand}", needed + reserve - free)
 
 
 def append(draft: IO[bytes], data: bytes) -> None:
-    """Raises ``OSError`` before the disk gets full. The log may be on it, and needs room for a snapshot of the same state."""
-    disk = os.fstatvfs(draft.fileno())
-    least, most = LEFT_FREE_BYTES
-    free, reserve = disk.f_bavail * disk.f_frsize, max(least, min(disk.f_blocks * disk.f_frsize // 10, most)) + draft.tell()
-    if disk.f_blocks and free - len(data) < reserve:
-        raise OSError(f"the disk has {free // MB} MB free, and a backup leaves {reserve // MB} MB to the log")
     draft.write(data)
     draft.flush()
 
@@ -62,28 +57,28 @@ def rewind(draft: IO[bytes]) -> None:
     draft.seek(0)
 
 
-class Folder:
+class FolderDestination(Folder):
     """It is created if it is missing."""
 
     kind = "folder"
 
-    def __init__(self, path: Path) -> None:
-        self._path = path
-
-    def names(self, prefix: str) -> list[str]:
+    def files(self, prefix: str = "") -> list[Stored]:
         make_folder(self._path)
-        return [each.name for each in self._path.iterdir() if each.name.startswith(prefix)]
+        return super().files(prefix)
 
     def draft(self, prefix: str) -> IO[bytes]:
+        """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
         path = self._path / f".{prefix}draft"
         path.unlink(missing_ok=True)
         return open(path, "x+b", opener=lambda name, flags: os.open(name, flags, 0o600))
 
     def publish(self, draft: IO[bytes], name: str) -> None:
+        """Stores the synced draft durably under the name."""
         with changing_folder(self._path):
             os.rename(draft.name, self._path / name)
 
     def discard(self, draft: IO[bytes]) -> None:
+        """Closes the draft, and removes what is left of it."""
         with suppress(OSError), draft:  # the next draft removes it at the latest
             Path(draft.name).unlink()
 
@@ -91,28 +86,10 @@ class Folder:
         (self._path / name).unlink(missing_ok=True)
 
 
-class Bucket:
-    """botocore takes keys, region and endpoint from the environment, the files in ``~/.aws``, the task or the instance. The draft is in
-    ``TMPDIR``, without a name."""
+class BucketDestination(Bucket):
+    """The draft is in ``TMPDIR``, without a name."""
 
     kind = "s3"
-
-    def __init__(self, bucket: str, prefix: str) -> None:
-        self._bucket = bucket
-        self._prefix = prefix
-        self._client: Any = None
-
-    def _connect(self) -> Any:
-        from botocore.config import Config
-        from botocore.session import Session
-
-        logging.getLogger("botocore").setLevel(logging.WARNING)  # its debug lines have the headers of requests
-        return Session().create_client("s3", config=Config(connect_timeout=5, read_timeout=60, retries={"total_max_attempts": 2}))
-
-    def names(self, prefix: str) -> list[str]:
-        self._client = self._connect()  # each attempt begins here, and so finds keys that have changed
-        pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix + prefix)
-        return [key.removeprefix(self._prefix) for key in pages.search("Contents[].Key") if key]
 
     def draft(self, prefix: str) -> IO[bytes]:
         return tempfile.TemporaryFile(prefix=prefix)
@@ -120,11 +97,11 @@ class Bucket:
     def publish(self, draft: IO[bytes], name: str) -> None:
         """Also reads the object back, and removes it if it is not known to equal the draft."""
         draft.seek(0)
-        digest, where = _sha256(draft), {"Bucket": self._bucket, "Key": self._prefix + name}
+        digest = _sha256(draft)
         draft.seek(0)
-        self._client.put_object(**where, Body=draft, ChecksumSHA256=base64.b64encode(digest).decode())
+        self._connect().put_object(Bucket=self._bucket, Key=self._prefix + name, Body=draft)
         try:
-            with closing(self._client.get_object(**where)["Body"]) as stored:
+            with closing(self.read(name)[0]) as stored:
                 if _sha256(stored) != digest:
                     raise OSError("the stored object differs from the file that was sent")
         except Exception:
@@ -137,7 +114,18 @@ class Bucket:
             draft.close()
 
     def delete(self, name: str) -> None:
-        self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
+        self._connect().delete_object(Bucket=self._bucket, Key=self._prefix + name)
+
+
+def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:
+    """Whether the draft is known to be on another disk than the log. Subvolumes and overlays of one disk differ in number, not in size."""
+    if data_dir is None:
+        return False
+    try:
+        is_other_device = os.fstat(draft.fileno()).st_dev != data_dir.stat().st_dev
+        return is_other_device and os.fstatvfs(draft.fileno()).f_blocks != os.statvfs(data_dir).f_blocks
+    except OSError:
+        return False
 
 
 def _sha256(file: IO[bytes]) -> bytes:

@@ -37,3 +37,5 @@ class CatalogParts(Struct, frozen=True, kw_only=True):
     datacenters: DatacenterRouter
     heritage: Callable[[], Heritage | None] = lambda: None
     """Returns the keys of the cluster, for a backup. None unless it began with ``-init``."""
+    seal_to: str = ""
+    """The setting ``backup.seal_to``."""

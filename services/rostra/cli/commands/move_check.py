@@ -14,6 +14,7 @@ from rostra.cli.flags import Parser
 from rostra.cli.moving.forecast import Forecast
 from rostra.cli.moving.sources import Source
 from rostra.cli.output import print_json, print_text
+from rostra.cli.snapshot_files import add_key_flag
 from rostra.errors import BadRequest
 
 ONLY_FIRST = dict.fromkeys(("raft_first_index", "bootstrap_expect"), "  # on one server, for its first start")
@@ -33,6 +34,7 @@ def run(arguments: Sequence[str]) -> int:
         arguments="[FILE_OR_FOLDER...] [-- AGENT_FLAG...]",
     )
     parser.value("snapshot", "A file that consul snapshot save has saved.", metavar="path")
+    add_key_flag(parser)
     parser.value("config-format", "Read every file as json or hcl, whatever its name.", metavar="format", choices=("hcl", "json"))
     parser.value("format", "json: one object, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     own, agent_flags = split_at_dashes(arguments)
@@ -47,7 +49,7 @@ def run(arguments: Sequence[str]) -> int:
     else:
         forecast.not_checked.append("the configuration and the data folder: no file or folder is given")
     if options.snapshot:
-        forecast.add_snapshot(Source(options.snapshot), reviewed.values if reviewed is not None else {})
+        forecast.add_snapshot(Source(options.snapshot, key_file=options.key_file), reviewed.values if reviewed is not None else {})
     else:
         forecast.not_checked.append("keys, sessions, queries and access control: no -snapshot is given")
     is_clear = not (forecast.refused or forecast.lost or forecast.other_datacenters)

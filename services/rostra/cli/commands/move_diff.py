@@ -16,6 +16,7 @@ from rostra.cli.moving.differences import Difference, Differences, How
 from rostra.cli.moving.rights import Rights
 from rostra.cli.moving.sources import Source, add_source_flags, source_of
 from rostra.cli.output import print_json, print_text
+from rostra.cli.snapshot_files import add_key_flag
 from rostra.errors import BadRequest, RostraError
 
 SIDES = ("first", "second")
@@ -57,6 +58,7 @@ def run(arguments: Sequence[str]) -> int:
         "allow-expired",
         "Do not count what has expired in SECOND: sessions with a TTL and their locks, TTL checks and their sessions, and tokens.",
     )
+    add_key_flag(parser)
     parser.value("datacenter", "The datacenter to ask; the agent's own by default.", metavar="name")
     parser.value("format", "json: one object, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     for side in SIDES:

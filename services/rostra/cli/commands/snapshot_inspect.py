@@ -12,7 +12,7 @@ import msgspec
 from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import opened, print_json, print_line, print_table, print_text
-from rostra.cli.snapshot_files import Source, snapshot_file
+from rostra.cli.snapshot_files import Source, add_key_flag, snapshot_file
 from rostra.common.backup.archive import CONSULS_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, consuls_meta
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import advised_first_index
@@ -31,8 +31,9 @@ def run(arguments: Sequence[str]) -> int:
         "snapshot inspect",
         """
         Checks every byte of a file that rostra or Consul saved. Shows what it contains, and names
-        the records that a restore would skip or change. FILE may be - for standard input, or a
-        state.bin with its meta.json in the data folder of a Consul server.
+        the records that a restore would skip or change. FILE may be - for standard input,
+        s3://BUCKET/KEY, a folder or a prefix in S3 for its newest backup, or a state.bin with its
+        meta.json in the data folder of a Consul server.
         """,
         arguments="FILE",
         arguments_max=1,
@@ -41,6 +42,7 @@ def run(arguments: Sequence[str]) -> int:
     parser.switch("kvdetails", "Also show the number and size of the keys, by the beginning of their names.")
     parser.unsigned("kvdepth", "With -kvdetails: how many parts of a name, between slashes, make a group; 0: all.", default=2)
     parser.value("kvfilter", "With -kvdetails: only keys with this prefix.")
+    add_key_flag(parser)
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
@@ -48,7 +50,7 @@ def run(arguments: Sequence[str]) -> int:
     depth, prefix = options.kvdepth, os.fsencode(options.kvfilter)
     groups: defaultdict[bytes, list[int]] = defaultdict(lambda: [0, 0])
     try:
-        with snapshot_file(path, "Checking") as source:
+        with snapshot_file(path, "Checking", options.key_file) as source:
             for record in reader.read(_archived(path, source) if os.path.basename(path) == CONSULS_STATE else source.parts):
                 if options.kvdetails and isinstance(record, KeyValue) and record.key.startswith(prefix):
                     group = groups[b"/".join(record.key.split(b"/")[: depth or None])]
@@ -56,7 +58,7 @@ def run(arguments: Sequence[str]) -> int:
     except BadSnapshot as error:
         raise BadRequest(f"Error verifying snapshot: {error}") from None
     keys = sorted((_Row(name.decode(errors="backslashreplace"), *group) for name, group in groups.items()), key=lambda row: -row.size)
-    (_print_json if options.format == "json" else _print_tables)(reader, keys if options.kvdetails else None)
+    (_print_json if options.format == "json" else _print_tables)(reader, source, keys if options.kvdetails else None)
     return exits.OK
 
 
@@ -69,7 +71,7 @@ def _archived(path: str, state: Source) -> Iterable[bytes]:
     return ArchiveWriter(meta).consuls_file(state.parts, size)
 
 
-def _description(reader: SnapshotReader) -> dict[str, int | str]:
+def _description(reader: SnapshotReader, source: Source) -> dict[str, int | str]:
     meta = reader.meta
     return {
         "ID": meta.id,
@@ -81,6 +83,8 @@ def _description(reader: SnapshotReader) -> dict[str, int | str]:
         "Datacenter": meta.datacenter,
         "Time": meta.time,
         "Software": meta.software or "Consul",
+        **({"Sealed": "yes"} if source.is_sealed else {}),
+        **({"Secrets": "the authority's key and the gossip keys"} if meta.heritage else {}),
     }
 
 
@@ -88,8 +92,8 @@ def _types(reader: SnapshotReader) -> list[_Row]:
     return [_Row(name, kind.count, kind.size) for name, kind in reader.summary.records.items()]
 
 
-def _print_tables(reader: SnapshotReader, keys: list[_Row] | None) -> None:
-    print_table([(name, str(value)) for name, value in _description(reader).items() if value != ""])
+def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | None) -> None:
+    print_table([(name, str(value)) for name, value in _description(reader, source).items() if value != ""])
     for title, rows in (("Type", _types(reader)), ("Key Name", keys)):
         if rows is not None:
             print_line()
@@ -102,11 +106,11 @@ def _print_tables(reader: SnapshotReader, keys: list[_Row] | None) -> None:
         print_line(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
 
 
-def _print_json(reader: SnapshotReader, keys: list[_Row] | None) -> None:
+def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None) -> None:
     def stats(rows: list[_Row]) -> list[dict[str, object]]:
         return [{"Name": row.name, "Count": row.records, "Sum": row.size} for row in rows]
 
-    shown = {"Meta": _description(reader), "Stats": stats(_types(reader)), "TotalSize": reader.summary.size}
+    shown = {"Meta": _description(reader, source), "Stats": stats(_types(reader)), "TotalSize": reader.summary.size}
     if keys is not None:
         shown |= {"StatsKV": stats(keys), "TotalSizeKV": sum(row.size for row in keys)}
     print_json({**shown, "Findings": msgspec.to_builtins(reader.findings), "Unlisted": reader.unlisted})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 from argparse import Namespace
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO
@@ -13,7 +14,9 @@ from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line, reason_of
-from rostra.common.backup.archive import ArchiveReader, BadSnapshot
+from rostra.cli.snapshot_files import add_key_flag
+from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
+from rostra.common.backup.sources import key_path, peek_seal, unsealed
 from rostra.errors import BadRequest, RostraError, Unavailable
 
 APPENDED = ("version", "dc", "node", "status")
@@ -27,6 +30,9 @@ def run(arguments: Sequence[str]) -> int:
         Saves the catalog of the datacenter, as it is at one moment, to a file that rostra and Consul
         can restore. The file is checked before it gets its name, and replaces one that has it. With
         -stale any server answers, leader or not.
+
+        In a cluster that seals its backups, the server seals this one too. Only with its key can
+        the file be checked, or given to Consul.
         """,
         arguments="FILE",
         arguments_max=1,
@@ -35,26 +41,46 @@ def run(arguments: Sequence[str]) -> int:
     parser.value(
         "format", "The format of the file. Version 0.2 of rostra restores only rostra.", default="consul", choices=("consul", "rostra")
     )
+    parser.switch("plain", "Do not seal the file. A cluster that seals then leaves out its authority and its gossip keys.")
+    add_key_flag(parser)
     add_server_flags(parser)
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
     api, reader = Api(options), ArchiveReader()
     path = _appended(api, options) if options.append_filename else options.arguments[0]
+    query = {"format": options.format, **({} if options.plain else {"seal": ""})}
     with _written_whole(path) as file, Progress("Saving") as progress:
-        try:
-            for chunk in api.stream("/v1/snapshot", "saving snapshot", {"format": options.format}):
+
+        def written() -> Iterator[bytes]:
+            for chunk in api.stream("/v1/snapshot", "saving snapshot", query):
                 file.write(chunk)
                 progress.advance(len(chunk))
-                for _ in reader.feed(chunk):
-                    pass
-            meta, _ = reader.finish()
-        except BadSnapshot as error:
-            raise Unavailable(f"Error verifying snapshot: {error}") from None
+                yield chunk
+
+        parts, is_sealed = peek_seal(written())
+        if is_sealed and not key_path(options.key_file):
+            meta = None
+            deque(parts, maxlen=0)  # an answer that is cut off raises an error
+        else:
+            meta = _verified(unsealed("the snapshot", parts, options.key_file) if is_sealed else parts, reader)
+    if meta is None:
+        print_line("Saved sealed snapshot. To verify it, give its key to rostra snapshot inspect -key-file")
+        return exits.OK
     if options.format == "consul" and not reader.is_consuls_format:
         complain("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
     print_line(f"Saved and verified snapshot to index {meta.index}")
+    if is_sealed:
+        print_line("It is sealed")
+    elif options.plain:
+        print_line(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
     return exits.OK
+
+
+def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
+    for part in parts:
+        deque(reader.feed(part), maxlen=0)
+    return reader.finish()[0]
 
 
 def _appended(api: Api, options: Namespace) -> str:
@@ -87,6 +113,8 @@ def _written_whole(path: str) -> Iterator[IO[bytes]]:
             os.fsync(file.fileno())
         os.replace(scratch, path)
         scratch = ""
+    except BadSnapshot as error:
+        raise Unavailable(f"Error verifying snapshot: {error}") from None
     except RostraError:
         raise
     except OSError as error:

@@ -14,13 +14,13 @@ from typing import Final
 
 from rostra.cli.flags import Parser
 from rostra.cli.http_api import Api, Refused
-from rostra.cli.output import Progress, opened
+from rostra.cli.output import Progress
+from rostra.cli.snapshot_files import snapshot_file
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import Record
 from rostra.errors import BadRequest
 
-PART_BYTES: Final = 128 * 1024
 FORBIDDEN: Final = 403
 _ADDRESS: Final = re.compile(r"(https?|unix)://.*|[^/]+:\d+")
 _FLAGS: Final = {
@@ -37,10 +37,11 @@ _FLAGS: Final = {
 class Source:
     """The file ``name``; with ``flags``, the cluster that they name. ``reader`` has the findings once ``records`` has ended."""
 
-    def __init__(self, name: str, flags: Namespace | None = None) -> None:
+    def __init__(self, name: str, flags: Namespace | None = None, *, key_file: str = "") -> None:
         self.name = name
         self.reader = SnapshotReader()
         self._flags = flags
+        self._key_file = key_file
 
     @property
     def is_running(self) -> bool:
@@ -71,10 +72,8 @@ class Source:
                 yield part
 
     def _from_file(self) -> Iterator[bytes]:
-        with opened(self.name, "snapshot file") as file, Progress(f"Reading {self.name}", os.fstat(file.fileno()).st_size) as progress:
-            while part := file.read(PART_BYTES):
-                progress.advance(len(part))
-                yield part
+        with snapshot_file(self.name, f"Reading {self.name}", self._key_file) as source:
+            yield from source.parts
 
 
 def add_source_flags(parser: Parser, side: str) -> None:
@@ -86,6 +85,6 @@ def add_source_flags(parser: Parser, side: str) -> None:
 def source_of(word: str, side: str, options: Namespace) -> Source:
     """Only a word that looks like an address is one, so that no token is sent to the misspelt name of a file."""
     if os.path.exists(word) or not _ADDRESS.fullmatch(word):
-        return Source(word)
+        return Source(word, key_file=options.key_file)
     flags = {name.replace("-", "_"): getattr(options, f"{side}-{name}".replace("-", "_")) for name in _FLAGS}
     return Source(re.sub(r"[^/]*@", "", word), Namespace(http_addr=word, datacenter=options.datacenter, **flags))

@@ -8,30 +8,33 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 TAG: Final = "backup"
+NOT_SEALED: Final = "off"
+"""The value of ``backup.seal_to`` that switches sealing off."""
 ENDING: Final = ".snap"
 SEALED_ENDING: Final = ".snap.age"
 _STAMP: Final = "%Y%m%dT%H%M%SZ"
 _NAME: Final = re.compile(r"(.+-)([0-9]{8}T[0-9]{6}Z)\.snap(\.age)?")
-_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:.*)?")
+_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:kept)?(:.*)?")
 _S3: Final = re.compile(r"s3://([A-Za-z0-9._-]{3,255})(?:/(.*))?")
 
 
 class BackupReport(NamedTuple):
-    """``last_s`` is the Unix time of the last verified backup; None if the server knows of none."""
+    """``last_s`` is the Unix time of the last verified backup; None if the server knows of none. ``cannot_delete``: old files stay."""
 
     interval_s: int
     last_s: int | None = None
     is_failing: bool = False
+    cannot_delete: bool = False
 
     @property
     def tag_value(self) -> str:
-        return f"{self.interval_s}:{self.last_s or ''}:{'failing' if self.is_failing else 'ok'}"
+        return f"{self.interval_s}:{self.last_s or ''}:{'failing' if self.is_failing else 'ok'}{':kept' if self.cannot_delete else ''}"
 
 
 def report_in(tags: Mapping[str, str]) -> BackupReport | None:
     """None if the member makes no scheduled backups. Later versions may add fields to the tag."""
     found = _VALUE.fullmatch(tags.get(TAG, ""))
-    return BackupReport(int(found[1]), int(found[2]) if found[2] else None, found[3] == "failing") if found else None
+    return BackupReport(int(found[1]), int(found[2]) if found[2] else None, found[3] == "failing", bool(found[4])) if found else None
 
 
 def bucket_and_prefix(destination: str) -> tuple[str, str] | None:

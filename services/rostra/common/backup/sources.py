@@ -46,9 +46,10 @@ class Listed(NamedTuple):
 
 @contextmanager
 def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator[bytes]]]:
-    """The path or URL of the backup, and the parts of the plain file. See ``open_stored`` and ``plain_parts``."""
+    """The path or URL of the backup, and the parts of the plain file. See ``open_stored`` and ``unsealed``."""
     with open_stored(source) as stored:
-        yield stored.name, plain_parts(stored.name, stored.parts, key_file)[0]
+        parts, is_sealed = peek_seal(stored.parts)
+        yield stored.name, unsealed(stored.name, parts, key_file) if is_sealed else parts
 
 
 @contextmanager
@@ -75,25 +76,31 @@ def size_of(file: IO[bytes]) -> int | None:
     return status.st_size - file.tell() if stat.S_ISREG(status.st_mode) else None
 
 
-def plain_parts(name: str, parts: Iterator[bytes], key_file: str = "") -> tuple[Iterator[bytes], bool]:
-    """The parts of the plain file, and whether it was sealed. Only a sealed file needs ``key_file``, which is by default that of
-    ``KEY_VARIABLE``. The call itself finds a missing or wrong key."""
+def peek_seal(parts: Iterator[bytes]) -> tuple[Iterator[bytes], bool]:
+    """All the parts again, and whether the file is sealed."""
     head = b""
     while len(head) < len(SEALED_MAGIC) and (part := next(parts, None)) is not None:
         head += part
-    whole = chain([head] if head else [], parts)
-    if not head.startswith(SEALED_MAGIC):
-        return whole, False
+    return chain([head] if head else [], parts), head.startswith(SEALED_MAGIC)
+
+
+def key_path(key_file: str) -> str:
+    """``key_file``, or else that of the environment; empty if there is none."""
+    return key_file or os.environ.get(KEY_VARIABLE, "")
+
+
+def unsealed(name: str, parts: Iterator[bytes], key_file: str) -> Iterator[bytes]:
+    """The plain file in a sealed one. The call itself finds a missing or wrong key."""
     from rostra.common.backup.seal import WrongKey, private_keys, recipient_of, unseal  # only a sealed file pays for it
 
-    if not (key_file := key_file or os.environ.get(KEY_VARIABLE, "")):
+    if not (key_file := key_path(key_file)):
         raise BadRequest(f"{name} is sealed: name the file with its key by -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
     with _explained(f"Error reading the backup key {key_file}"), open(key_file, errors="replace") as file:
         keys = private_keys(file.read(MAX_KEY_FILE_BYTES))
     try:
-        return unseal(whole, keys), True
+        return unseal(parts, keys)
     except WrongKey:
         raise WrongKey(f"{name} was sealed to another key: {key_file} has only {', '.join(map(recipient_of, keys))}") from None
 

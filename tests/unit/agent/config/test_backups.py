@@ -15,12 +15,18 @@ def test_only_a_cluster_with_init_has_them_by_default(loaded, tmp_path):
     assert "no backups are made" in str(loaded(*server, "-bootstrap", "-hcl=backup { keep = 3 }").warnings)
 
 
+@pytest.mark.parametrize(("settings", "days"), [("", 7), ("keep = 3", 0), ("keep = 3 keep_daily = 2", 2)])
+def test_keep_alone_bounds_the_number_of_files(loaded, settings, days):
+    assert loaded("-dev", f'-hcl=backup {{ to = "a" {settings} }}').settings.backups.keep_daily == days
+
+
 @pytest.mark.parametrize(
     ("setting", "problem"),
     [
         ('to = "gs://bucket"', "s3://BUCKET"),
         ('to = "s3://key:s3cret@bucket"', "s3://BUCKET"),
         ('to = "s3://bucket"', r"rostra\[aws\]"),
+        ('seal_to = "AGE-SECRET-KEY-1s3cret"', "backup.seal_to: expected the public half"),
         ('to = "a" keep = 0', "backup.keep"),
         ('to = "a" interval = "0s"', "backup.interval"),
     ],

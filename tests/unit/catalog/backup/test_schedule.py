@@ -10,12 +10,19 @@ from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
 from rostra.catalog.backup import schedule
+from rostra.catalog.backup.retention import DAY_S, newest_first, surplus
 from rostra.catalog.backup.schedule import BackupSchedule
+from rostra.catalog.backup.sealing import sealing
+from rostra.common.backup.places import Stored
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.schedule import BackupReport, report_in
+from rostra.common.backup.seal import new_key, private_keys, unseal
+from rostra.common.model.admission import Heritage
 from rostra.errors import NoLeader
 
 HOUR = 3600
+KEY, RECIPIENT = new_key()
+HERITAGE = Heritage("authority", "its key", (), "consul")
 
 
 class Server:
@@ -25,8 +32,8 @@ class Server:
         self.now, self.folder, self.parts = 1_800_000_000, folder / "backups", world.role._parts
         self.restart()
 
-    def restart(self, keep: int = 2) -> None:
-        self.schedule = BackupSchedule(self.parts, str(self.folder), HOUR, keep, lambda: self.now)
+    def restart(self, keep: int = 2, **more) -> None:
+        self.schedule = BackupSchedule(self.parts, str(self.folder), HOUR, keep, lambda: self.now, **more)
 
     async def after(self, seconds: int) -> list[str]:
         self.now += seconds
@@ -96,8 +103,10 @@ def lose_the_leader(patch, server):
     patch.setattr(server.parts.reads, "wait_until_fresh", refuse)
 
 
+@pytest.mark.parametrize("seal_to", ["", RECIPIENT], ids=["plain", "sealed"])
 @pytest.mark.parametrize("fault", [damage, fill_the_disk, lose_the_leader])
-async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, caplog):
+async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, seal_to, caplog):
+    server.parts = replace(server.parts, seal_to=seal_to)
     server.restart(keep=1)
     before = await server.after(0)
     with pytest.MonkeyPatch.context() as patch:
@@ -109,13 +118,113 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, ca
     assert server.schedule.report == BackupReport(HOUR, server.now)
 
 
+async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_one(server):
+    server.restart(keep=1)
+    await server.after(0)
+    server.parts = replace(server.parts, heritage=lambda: replace(HERITAGE, seal_to=RECIPIENT))
+    server.restart(keep=1)
+    (name,) = await server.after(HOUR)
+    reader = SnapshotReader()
+    list(reader.read(unseal([(server.folder / name).read_bytes()], private_keys(KEY))))
+    assert name.endswith("Z.snap.age")
+    assert reader.meta.heritage == server.parts.heritage()
+    server.restart(keep=1)
+    assert await server.after(1) == [name]
+
+
+@pytest.mark.parametrize(
+    ("own", "of_cluster", "used"), [("", "", ""), ("", "a", "a"), ("b", "", "b"), ("b", "a", "b"), ("off", "a", ""), ("off", "", "")]
+)
+async def test_a_server_that_seals_gives_its_secrets_to_no_plain_file(server, own, of_cluster, used):
+    parts = replace(server.parts, seal_to=own, heritage=lambda: replace(HERITAGE, seal_to=of_cluster))
+    assert sealing(parts, may_seal=True) == (used, replace(HERITAGE, seal_to=used))
+    assert sealing(parts, may_seal=False) == ("", None if used else HERITAGE)
+
+
+@pytest.mark.parametrize("refused", ["delete", "files"])
+async def test_what_cannot_be_cleaned_up_stops_no_backup(server, refused, caplog):
+    (locked,) = await server.after(0)
+    destination = server.schedule._destination
+    real = getattr(destination, refused)
+
+    def refuse(name):
+        if locked.startswith(name):
+            raise PermissionError("locked")
+        return real(name)
+
+    setattr(destination, refused, refuse)
+    for _ in range(4):
+        names = await server.after(HOUR)
+    assert (names[0], len(names)) == (locked, 3 if refused == "delete" else 5)
+    assert server.schedule.report == BackupReport(HOUR, server.now, cannot_delete=True)
+    assert "old backups cannot be deleted" in caplog.text
+    setattr(destination, refused, real)
+    assert len(await server.after(HOUR)) == 2
+    assert server.schedule.report == BackupReport(HOUR, server.now)
+
+
+def disk_with_room(patch, server, room: int) -> None:
+    """The files in the folder may have so many bytes together."""
+
+    def status(_):
+        free = room - sum(each.stat().st_size for each in server.folder.iterdir())
+        return os.statvfs_result((1, 1, 10**9, 0, free, 0, 0, 0, 0, 255))
+
+    patch.setattr(os, "fstatvfs", status)
+
+
+async def test_the_oldest_make_room_unless_that_would_not_help(server, monkeypatch):
+    server.restart(keep=24)
+    for _ in range(4):
+        before = await server.after(HOUR)
+    size = (server.folder / before[0]).stat().st_size
+    disk_with_room(monkeypatch, server, 300_000_000 + int(2.5 * size))  # a new backup needs its size twice
+    assert await server.after(HOUR) == before
+    assert server.schedule.report.is_failing
+    disk_with_room(monkeypatch, server, 300_000_000 + int(4.5 * size))
+    assert (await server.after(5))[:-1] == before[2:]
+    assert server.schedule.report == BackupReport(HOUR, server.now)
+
+
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+async def test_room_is_left_only_on_the_disk_of_the_log(server, monkeypatch, is_elsewhere):
+    server.restart(data_dir=Path("/proc") if is_elsewhere else server.folder.parent)
+    disk_with_room(monkeypatch, server, 1_000_000)
+    assert len(await server.after(0)) == is_elsewhere
+
+
+def kept_after(times, files=()):
+    for now in times:
+        files = newest_first([*files, Stored(str(now), 1, now)], now)
+        files = [each for each in files if each not in surplus(files, 24, 7)]
+    return files
+
+
+MONTH = range(1000 * DAY_S, 1030 * DAY_S - 12 * HOUR, HOUR)
+
+
+def test_the_last_of_each_day_stays_beside_the_newest():
+    assert [each.time_s for each in kept_after(MONTH)] == [*MONTH[:-25:-1], *(day * DAY_S - HOUR for day in range(1028, 1022, -1))]
+
+
+@pytest.mark.parametrize("jump", [-900 * DAY_S, 9000 * DAY_S])
+def test_two_days_with_a_wrong_clock_cost_no_more_daily_ones_than_two_days(jump):
+    wrong = range(1030 * DAY_S + jump, 1032 * DAY_S + jump, HOUR)
+    files = kept_after([*MONTH, *wrong, 1032 * DAY_S])
+    assert files[0].time_s == 1032 * DAY_S
+    assert {each.time_s // DAY_S for each in files} >= set(range(1025, 1030))
+    assert len(files) <= 24 + 7
+
+
 async def test_no_backup_has_no_time(server, monkeypatch):
     damage(monkeypatch, server)
     assert await server.after(0) == []
     assert (server.schedule.report.last_s, shown_time()) == (None, None)
 
 
-@pytest.mark.parametrize("report", [BackupReport(1), BackupReport(HOUR, 1_800_000_000, is_failing=True)])
+@pytest.mark.parametrize(
+    "report", [BackupReport(1), BackupReport(HOUR, 1_800_000_000, is_failing=True), BackupReport(1, 2, cannot_delete=True)]
+)
 def test_the_tag_has_the_report(report):
     assert report_in({"backup": report.tag_value}) == report
     assert report_in({"backup": "9" * 400 + report.tag_value}) is None

@@ -1,0 +1,39 @@
+"""``rostra snapshot keygen``: a key for sealed backups. Asks no agent."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from rostra.cli import exits
+from rostra.cli.flags import Parser
+from rostra.cli.output import print_line, reason_of
+from rostra.common.backup.seal import new_key
+from rostra.common.durable import changing_folder
+from rostra.errors import BadRequest
+
+
+def run(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "snapshot keygen",
+        """
+        Writes a new key that opens sealed backups to FILE, which must not exist. Keep it away from
+        the servers. Prints the public half, which is the value for backup.seal_to on each server.
+        """,
+        arguments="FILE",
+        arguments_max=1,
+    )
+    options = parser.parse(arguments)
+    if not options.arguments:
+        raise BadRequest("Missing FILE argument")
+    path, (text, recipient) = Path(options.arguments[0]), new_key()
+    try:
+        with changing_folder(path.parent), open(path, "x", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+            file.write(text)
+            file.flush()
+            os.fsync(file.fileno())
+    except OSError as error:
+        raise BadRequest(f"Error writing the key: {path}: {reason_of(error)}") from None
+    print_line(recipient)
+    return exits.OK
