@@ -30,6 +30,7 @@ _REFUSALS: Final = {
 """The statuses that every route has."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
+    | {"seal"}
 )
 _MANY: Final = frozenset({"tag", "node-meta"})
 DESCRIPTIONS: Final = {
@@ -61,6 +62,7 @@ DESCRIPTIONS: Final = {
     "flags": "A number of 64 bits for the client's own use.",
     "cas": "Write only if the key still has this ModifyIndex; 0: only if it does not exist.",
     "acquire": "Session ID: lock the key for this session.",
+    "seal": "Seal the file, if the cluster seals its backups.",
     "progress": "Answer with lines of JSON while the work goes on. The last line has Restored or Error.",
     "format": "Snapshot: consul, or rostra (the default without a User-Agent). Metrics: prometheus. Health: text.",
     "release": "Session ID: give the lock of this session back.",

@@ -28,10 +28,15 @@ class SaveSnapshotRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     CONSISTENCY_FIELD_NUMBER: _builtins.int
     IN_CONSULS_FORMAT_FIELD_NUMBER: _builtins.int
+    MAY_SEAL_FIELD_NUMBER: _builtins.int
     consistency: _common_pb2.Consistency.ValueType
     """How fresh the state must be. A stale one needs no leader."""
     in_consuls_format: _builtins.bool
     """Asks for Consul's format. Otherwise, and from a server of version 0.2, the file has rostra's own."""
+    may_seal: _builtins.bool
+    """Asks for a sealed file (https://age-encryption.org/v1), if the server has a key to seal to. Without this, such a server leaves the
+    authority and the gossip keys out. A server before version 0.4 ignores it.
+    """
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, and deadline until the description. The transfer of the file has no time limit."""
@@ -42,10 +47,11 @@ class SaveSnapshotRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         consistency: _common_pb2.Consistency.ValueType = ...,
         in_consuls_format: _builtins.bool = ...,
+        may_seal: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "header", b"header", "in_consuls_format", b"in_consuls_format"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "header", b"header", "in_consuls_format", b"in_consuls_format", "may_seal", b"may_seal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -90,22 +96,26 @@ class SnapshotDescription(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     KNOWN_LEADER_FIELD_NUMBER: _builtins.int
     LAST_CONTACT_MS_FIELD_NUMBER: _builtins.int
+    IS_SEALED_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Last log entry in the backup."""
     known_leader: _builtins.bool
     """Whether the answering server knew a leader."""
     last_contact_ms: _builtins.int
     """Milliseconds since the answering server heard from the leader; 0 on the leader itself."""
+    is_sealed: _builtins.bool
+    """Whether the file is sealed."""
     def __init__(
         self,
         *,
         index: _builtins.int = ...,
         known_leader: _builtins.bool = ...,
         last_contact_ms: _builtins.int = ...,
+        is_sealed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "is_sealed", b"is_sealed", "known_leader", b"known_leader", "last_contact_ms", b"last_contact_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -513,7 +513,9 @@ class SmallSnapshots:
         self.consistency = Consistency.DEFAULT
         self.error: RostraError | None = None
 
-    async def save(self, consistency: Consistency = Consistency.DEFAULT, datacenter: str = "", *, in_consuls_format: bool) -> SavedSnapshot:
+    async def save(
+        self, consistency: Consistency = Consistency.DEFAULT, datacenter: str = "", *, in_consuls_format: bool, may_seal: bool
+    ) -> SavedSnapshot:
         if datacenter:
             raise NoPath
         self.consistency, self.in_consuls_format = consistency, in_consuls_format

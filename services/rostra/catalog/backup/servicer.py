@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import aclosing
+from functools import partial
 from typing import Any, Final
 
 from grpc import aio
 from msgspec.structs import asdict
 
+from rostra.catalog.backup.sealing import sealing
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.datacenters import stream_in_any_datacenter
@@ -31,6 +33,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
 
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
+        self._sealing = partial(sealing, parts)
         self._identity = parts.identity
         self._propose = parts.writes.write
         self._heritage = parts.heritage
@@ -44,22 +47,24 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
         await self._reads.wait(consistency, timeout_s(request.header))
         (await self._reads.caller(request.header, consistency)).require(Resource.ACL, Level.WRITE)  # a backup has all secrets
         from rostra.catalog.backup.backup import Backup  # only a backup pays for it
+        from rostra.common.backup.seal import seal
 
+        recipient, heritage = self._sealing(may_seal=request.may_seal)
         backup = Backup(
             self._state,
             self._driver.cluster_id,
             self._identity.datacenter,
             in_consuls_format=request.in_consuls_format,
-            heritage=self._heritage(),
+            heritage=heritage,
         )
         contact = self._leadership.contact(backup.index)
         yield snapshot_pb2.SaveSnapshotResponse(
             description=snapshot_pb2.SnapshotDescription(
-                index=backup.index, known_leader=contact.known_leader, last_contact_ms=contact.last_contact_ms
+                index=backup.index, known_leader=contact.known_leader, last_contact_ms=contact.last_contact_ms, is_sealed=bool(recipient)
             )
         )
         held = bytearray()
-        for piece in backup.file():
+        for piece in seal(backup.file(), recipient) if recipient else backup.file():
             held += piece
             while len(held) >= CHUNK_BYTES:
                 yield snapshot_pb2.SaveSnapshotResponse(data=bytes(held[:CHUNK_BYTES]))

@@ -28,6 +28,7 @@ class SavedSnapshot(Struct, frozen=True):
     known_leader: bool
     last_contact_ms: int
     chunks: AsyncIterator[bytes]
+    is_sealed: bool = False
 
 
 class SnapshotClient(ServerClient):
@@ -35,17 +36,19 @@ class SnapshotClient(ServerClient):
 
     stub = SnapshotServiceStub
 
-    async def save(self, consistency: Consistency = Consistency.DEFAULT, *, in_consuls_format: bool = False) -> SavedSnapshot:
+    async def save(
+        self, consistency: Consistency = Consistency.DEFAULT, *, in_consuls_format: bool = False, may_seal: bool = False
+    ) -> SavedSnapshot:
         """Returns when the first data is available. A server of version 0.2 ignores ``in_consuls_format``."""
         request = snapshot_pb2.SaveSnapshotRequest(
-            consistency=common_pb2.Consistency.ValueType(consistency.value), in_consuls_format=in_consuls_format
+            consistency=common_pb2.Consistency.ValueType(consistency.value), in_consuls_format=in_consuls_format, may_seal=may_seal
         )
         first, others = await self._stream("SaveSnapshot", request)
         if first.WhichOneof("content") != "description":
             await others.aclose()
             raise Unavailable("the server did not send the description of the snapshot")
         what = first.description
-        return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others))
+        return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others), what.is_sealed)
 
     async def restore(self, chunks: AsyncIterator[bytes]) -> AsyncGenerator[RestoreProgress | Restored]:
         """Sends a whole file. Then yields the progress, and the result at the end. Closing it before that cancels the restore."""

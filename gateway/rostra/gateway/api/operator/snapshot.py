@@ -22,6 +22,7 @@ from rostra.gateway.http.request import Request
 
 FILE_TYPE: Final = "application/x-gzip"
 CONTENT_TYPE: Final[Header] = (b"Content-Type", FILE_TYPE.encode())
+SEALED_TYPE: Final = "application/octet-stream"
 LINES_TYPE: Final = "application/x-ndjson"
 LINES: Final[Header] = (b"Content-Type", LINES_TYPE.encode())
 CATCH_UP_S: Final = 1.0
@@ -34,22 +35,23 @@ class SnapshotEndpoints(Subject):
     def routes(self) -> Sequence[Route]:
         route = partial(Route, rights=ACL_WRITE, rated=Rated.OPERATOR)
         return [
-            route("GET", "/v1/snapshot", "Saves the catalog as a file.", self.save, parameters=("dc", "stale", "consistent", "format"),
-                  answers=(FILE_TYPE,)),
+            route("GET", "/v1/snapshot", "Saves the catalog as a file.", self.save,
+                  parameters=("dc", "stale", "consistent", "format", "seal"), answers=(FILE_TYPE, SEALED_TYPE)),
             route("PUT", "/v1/snapshot", "Restores the catalog from a file of rostra or of Consul.", self.restore,
                   parameters=("dc", "progress"), body_type=FILE_TYPE, streams_body=True, answers=("application/json", LINES_TYPE)),
         ]  # fmt: skip
 
     async def save(self, request: Request) -> StreamedAnswer:
-        """Saves a snapshot. With ``stale`` this needs no leader."""
+        """Saves a snapshot. With ``stale`` this needs no leader. With ``seal`` it is sealed, if the cluster seals backups."""
         # The command of version 0.2 accepts only rostra's own format. It is known by its missing User-Agent.
         wanted = request.parameters.get("format") or ("consul" if request.headers.get("user-agent") else "rostra")
         if wanted not in ("consul", "rostra"):
             raise HttpError(400, "Bad request: format must be consul or rostra")
         snapshots = self._backends.snapshots.of(self._other(request))
-        saved = await snapshots.save(self._options(request).consistency, in_consuls_format=wanted == "consul")
+        may_seal = "seal" in request.parameters
+        saved = await snapshots.save(self._options(request).consistency, in_consuls_format=wanted == "consul", may_seal=may_seal)
         headers = [
-            CONTENT_TYPE,
+            (b"Content-Type", SEALED_TYPE.encode()) if saved.is_sealed else CONTENT_TYPE,
             VARY,
             (b"X-Consul-Index", b"%d" % saved.index),
             (b"X-Consul-Knownleader", b"true" if saved.known_leader else b"false"),
