@@ -142,6 +142,9 @@ def of_backups(servers: Sequence[Member], now_s: float) -> Verdict:
         return Verdict(State.WARNING if recent else State.CRITICAL, text, 'Look for "scheduled backup failed" in the log there.')
     if not ages:
         return Verdict(State.UNKNOWN, text, "Ask again when the servers have a leader.")
+    if untidy := sorted(name for name, each in reports.items() if each.cannot_delete):
+        text += f" Old ones cannot be deleted by {', '.join(untidy[:MOST_NAMES])}."
+        return Verdict(State.WARNING, text, 'Look for "old backups cannot be deleted" in the log there.')
     return Verdict(State.PASSING, f"{text} Servers that have a recent one: {len(recent)} of {len(living)}.")
 
 

@@ -72,6 +72,7 @@ def backing_up(*tags, last=MemberStatus.ALIVE):
         (backing_up("3600:9000:ok", "3600:1:ok", last=MemberStatus.FAILED), "passing", "1 of 1"),
         (backing_up("3600:9000:ok", "3600:2000:ok"), "warning", "overdue on s1."),
         (backing_up("3600:9000:failing"), "warning", "on s0."),
+        (backing_up("3600:9000:ok", "3600:9000:ok:kept"), "warning", "cannot be deleted by s1."),
         (backing_up("3600:2000:ok"), "critical", "is 2h13m old"),
         (backing_up("3600::failing"), "critical", "None is known."),
         (backing_up("3600::ok"), "unknown", "None is known."),
