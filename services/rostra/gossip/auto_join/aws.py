@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from rostra.common.aws import configured_region
 from rostra.errors import Unavailable
 
 TASKS_PER_REQUEST: Final = 100
@@ -18,8 +18,7 @@ def addresses(pairs: Mapping[str, str]) -> Iterator[str]:
     from botocore.utils import IMDSRegionProvider
 
     session = Session()
-    region = pairs.get("region") or os.environ.get("AWS_REGION") or session.get_config_variable("region")
-    region = region or IMDSRegionProvider(session).provide()
+    region = pairs.get("region") or configured_region(session) or IMDSRegionProvider(session).provide()
     if not region:
         raise Unavailable("the region is unknown, and no instance metadata tell it: add region=, or set AWS_REGION")
     service = pairs.get("service") or "ec2"
