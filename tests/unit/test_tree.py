@@ -19,7 +19,8 @@ ROLES = ("gossip", "consensus", "catalog", "dns", "local", "gateway")
 MAX_MODULES = 25
 """In one folder of a service or of the gateway."""
 CORES = {
-    "common": "access/* filters/* backup/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates",
+    "common": "access/* filters/* model/[!c]* model/c[ah]* model/commands model/consistency model/coordinates "
+    "backup/[!ps]* backup/schedule backup/soundness",
     "views": "barriers failover preference view",
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
@@ -28,7 +29,7 @@ CORES = {
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
     "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "
-    "serving/command_rights sessions/timers",
+    "serving/command_rights sessions/timers backup/retention",
     "dns": "core/[!s]* core/service_answers",  # the settings name the type of a TLS context
     "local": "core event_buffer guard spellings",
     "xds": "endpoints names resources session",

@@ -12,6 +12,7 @@ import pytest
 
 from rostra.common.backup.archive import ArchiveWriter, Meta, Summary
 from rostra.common.backup.frames import encode_frame, to_frame
+from rostra.common.backup.seal import new_key, seal
 from rostra.common.model.catalog import Node
 
 from ..common.backup.consul_files import NODE, consuls_file, key
@@ -38,7 +39,26 @@ def test_save_writes_what_it_has_verified(agent: FakeAgent, rostra: Rostra, tmp_
     assert (outcome.code, outcome.out) == (0, "Saved and verified snapshot to index 12\n")
     assert (tmp_path / "a.snap").read_bytes() == snapshot()
     assert (tmp_path / "a.snap").stat().st_mode & 0o077 == 0
-    assert agent.requests[0].query == {"stale": [""], "format": ["consul"]}
+    assert agent.requests[0].query == {"stale": [""], "format": ["consul"], "seal": [""]}
+
+
+def test_a_sealed_file_is_not_saved_if_the_given_key_does_not_open_it(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
+    key_file = file.with_name("key")
+    recipient = rostra("snapshot", "keygen", str(key_file)).out.strip()
+    for answer, problem in (
+        (b"".join(seal([snapshot()], new_key()[1])), "sealed to another key"),
+        (b"".join(seal([snapshot()], recipient))[:-1], "Error verifying snapshot"),
+    ):
+        agent.answers["GET /v1/snapshot"] = answer
+        outcome = rostra("snapshot", "save", f"-key-file={key_file}", str(file))
+        assert (outcome.code, problem in outcome.err) == (1, True)
+        assert file.read_bytes() == snapshot()
+
+
+def test_list_tells_an_empty_place_from_a_missing_one(rostra: Rostra, tmp_path: Path) -> None:
+    assert json.loads(rostra("snapshot", "list", "-format=json", str(tmp_path)).out) == []
+    outcome = rostra("snapshot", "list", str(tmp_path / "missing"))
+    assert (outcome.code, "no such file or directory" in outcome.err) == (1, True)
 
 
 @pytest.mark.parametrize("answer", [snapshot()[:-5], b"", (500, "No cluster leader")])

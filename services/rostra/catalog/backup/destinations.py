@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from rostra.common.backup.places import Bucket, Folder, Stored
+from rostra.common.backup.places import Bucket, Folder
 from rostra.common.backup.schedule import bucket_and_prefix
 from rostra.common.durable import changing_folder, make_folder
 
@@ -62,12 +62,9 @@ class FolderDestination(Folder):
 
     kind = "folder"
 
-    def files(self, prefix: str = "") -> list[Stored]:
-        make_folder(self._path)
-        return super().files(prefix)
-
     def draft(self, prefix: str) -> IO[bytes]:
         """An empty file on this machine, which only this user can read. It takes the place of an earlier draft."""
+        make_folder(self._path)
         path = self._path / f".{prefix}draft"
         path.unlink(missing_ok=True)
         return open(path, "x+b", opener=lambda name, flags: os.open(name, flags, 0o600))

@@ -89,13 +89,14 @@ class BackupSchedule:
 
     async def attempt(self) -> bool:
         """Makes a backup unless the destination has a recent one, and then cleans up. Returns whether there is a recent one now."""
+        files: list[Stored] = []
         try:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix = prefix
                 self._show(self.report._replace(last_s=None))
             with suppress(Exception):  # saving needs no list, and cleaning up reports the error
-                past = (each.time_s for each in await self._own_files() if each.time_s <= self._clock())
-                self._show(self.report._replace(last_s=next(past, None)))
+                files = await self._own_files()
+                self._show(self.report._replace(last_s=next((each.time_s for each in files if each.time_s <= self._clock()), None)))
             if not self._is_recent(self.report.last_s):
                 self._show(self.report._replace(last_s=await self._save()))
         except Exception as error:  # also those of botocore
@@ -103,11 +104,12 @@ class BackupSchedule:
             level = logging.WARNING if isinstance(error, NoLeader) else logging.ERROR
             log.log(level, "scheduled backup failed, and is tried again", extra={"to": self._to, "error": str(error) or repr(error)})
             self._show(self.report._replace(is_failing=True))
-            return False
-        self._show(self.report._replace(is_failing=False))
-        is_clean = await self._clean_up()
-        self._show(self.report._replace(cannot_delete=not is_clean))
-        return True
+        else:
+            self._show(self.report._replace(is_failing=False))
+        if not self.report.is_failing or surplus(files, self._keep, self._keep_daily):  # a lower keep must be able to free a full quota
+            is_clean = await self._clean_up()
+            self._show(self.report._replace(cannot_delete=not is_clean))
+        return not self.report.is_failing
 
     def _is_recent(self, time_s: int | None) -> bool:
         return time_s is not None and 0 <= self._clock() - time_s < self.report.interval_s

@@ -163,6 +163,14 @@ async def test_what_cannot_be_cleaned_up_stops_no_backup(server, refused, caplog
     assert server.schedule.report == BackupReport(HOUR, server.now)
 
 
+async def test_a_lower_keep_frees_room_while_backups_fail(server, monkeypatch):
+    await server.after(0)
+    _, second = await server.after(HOUR)
+    damage(monkeypatch, server)
+    server.restart(keep=1)
+    assert await server.after(HOUR) == [second]
+
+
 def disk_with_room(patch, server, room: int) -> None:
     """The files in the folder may have so many bytes together."""
 
