@@ -16,6 +16,7 @@ from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.role import GatewayRole
@@ -114,6 +115,7 @@ class World:
         self.events = SmallEvents()
         self.keys = KeyValueClient(self.hub.servers)
         self.maintenance = MaintenanceClient(self.hub.servers)
+        self.secrets = SecretsClient(self.hub.servers)
         self.sessions = SessionClient(self.hub.servers)
         self.queries = QueryClient(self.hub.servers)
         self.console = SmallConsole()
@@ -155,6 +157,7 @@ class World:
             events=self.events,
             keys=self.keys,
             maintenance=self.maintenance,
+            secrets=self.secrets,
             sessions=self.sessions,
             queries=self.queries,
             console=self.console,

@@ -23,6 +23,7 @@ SERVICES_OF: Final[Mapping[str, Sequence[str]]] = {
         "SessionService",
         "RegistrationService",
         "MaintenanceService",
+        "SecretsService",
         "QueryService",
         "ConsoleService",
         "AclService",

@@ -30,6 +30,7 @@ from rostra.v1 import (
     maintenance_pb2,
     queries_pb2,
     registration_pb2,
+    secrets_pb2,
     sessions_pb2,
     snapshot_pb2,
 )
@@ -37,7 +38,7 @@ from rostra.v1 import (
 HEALTH_TIMEOUT_S: Final = 1.0
 CONTRACTS: Final = (
     acl_pb2, acl_replication_pb2, agent_pb2, catalog_pb2, catalog_stream_pb2, console_pb2, event_pb2, gossip_pb2, keys_pb2, queries_pb2,
-    maintenance_pb2, registration_pb2, sessions_pb2, snapshot_pb2,
+    maintenance_pb2, registration_pb2, secrets_pb2, sessions_pb2, snapshot_pb2,
 )  # fmt: skip
 """Those of the roles whose services a process may forward."""
 SERVICES: Final = {name: service for contract in CONTRACTS for name, service in contract.DESCRIPTOR.services_by_name.items()}

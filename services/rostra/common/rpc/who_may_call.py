@@ -207,6 +207,17 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "FetchMaintenanceOrders": Row(None, Token("node:write"), Token("node:write")),
         "ReportMaintenance": Row(None, Token("node:write"), Token("node:write")),
     },
+    "rostra.v1.SecretsService": {
+        "GetSecrets": _everywhere(Token("keyring:read"), "GET /v1/operator/secrets, GET /v1/operator/keyring", OPERATOR),
+        "BeginSecretChange": _everywhere(
+            Token("keyring:write; acl:write for the authority"),
+            "PUT /v1/operator/secrets/gossip-key, PUT /v1/operator/secrets/authority",
+            OPERATOR,
+        ),
+        "ChangeGossipKey": _everywhere(
+            Token("keyring:write"), "POST /v1/operator/keyring, PUT /v1/operator/keyring, DELETE /v1/operator/keyring", OPERATOR
+        ),
+    },
     "rostra.v1.QueryService": {
         "CreateQuery": _everywhere(Token("query:write"), "POST /v1/query", WRITE),
         "UpdateQuery": _everywhere(Token("query:write"), "PUT /v1/query/*", WRITE),

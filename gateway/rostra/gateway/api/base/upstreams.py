@@ -19,6 +19,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.telemetry.consul_names import OtherMetrics
@@ -70,6 +71,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     queries: QueryClient
     console: ConsoleClient
     snapshots: SnapshotClient
+    secrets: SecretsClient
     acl: AccessClient | None = None
     """None: this process has no ``acl`` block, and no routes for access control."""
     callers: Callers | None = None

@@ -1,0 +1,76 @@
+"""Client of ``SecretsService``. Takes and returns domain values."""
+
+from __future__ import annotations
+
+import enum
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.role_clients.calls import Repeat, ServerClient
+from rostra.common.role_clients.gossip import KeyAction
+from rostra.v1 import gossip_pb2, secrets_pb2
+from rostra.v1.secrets_pb2_grpc import SecretsServiceStub
+
+FOLLOW_S: Final = 20.0
+"""How long a single step waits for the members."""
+
+
+class SecretKind(enum.Enum):
+    """The value is the number in the protobuf contract."""
+
+    GOSSIP_KEY = 1
+    AUTHORITY = 2
+
+
+class Follower(Struct, frozen=True):
+    """A member that a change waits for. The fields are described at ``SecretsFollower`` in secrets.proto."""
+
+    name: str
+    is_server: bool = False
+    is_alive: bool = True
+    is_older: bool = False
+    epoch: int = 0
+    has_keys: bool = False
+    has_authority: bool = False
+    renews_ns: int = 0
+
+
+class SecretsStatus(Struct, frozen=True):
+    """The fields are described in secrets.proto. With ``epoch`` 0, the log has no secrets, and keys are changed by gossip."""
+
+    epoch: int = 0
+    refusal: str = ""
+    gossip_keys: tuple[bytes, ...] = ()
+    gossip_step: int = 0
+    authority: str = ""
+    authority_step: int = 0
+    followers: tuple[Follower, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"SecretsStatus(epoch={self.epoch})"
+
+
+class SecretsClient(ServerClient):
+    """A server before version 0.4 answers with ``Unsupported``."""
+
+    stub = SecretsServiceStub
+
+    async def status(self) -> SecretsStatus:
+        return _status((await self._call("GetSecrets", secrets_pb2.GetSecretsRequest())).status)
+
+    async def begin(self, kind: SecretKind) -> SecretsStatus:
+        """Returns when the log has the first step."""
+        request = secrets_pb2.BeginSecretChangeRequest(kind=secrets_pb2.SecretKind.ValueType(kind.value))
+        return _status((await self._call("BeginSecretChange", request)).status)
+
+    async def change_key(self, action: KeyAction, key: bytes) -> SecretsStatus:
+        """Takes one step. Followers without ``has_keys`` have not followed within ``FOLLOW_S``."""
+        request = secrets_pb2.ChangeGossipKeyRequest(action=gossip_pb2.KeyAction.ValueType(action.value), key=key)
+        return _status((await self._call("ChangeGossipKey", request, Repeat.FREELY, wait_s=FOLLOW_S)).status)
+
+
+def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
+    followers = tuple(Follower(*(getattr(each, name) for name in Follower.__struct_fields__)) for each in message.followers)
+    keys = tuple(message.gossip_keys)
+    return SecretsStatus(message.epoch, message.refusal, keys, message.gossip_step, message.authority, message.authority_step, followers)
