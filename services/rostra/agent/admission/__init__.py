@@ -2,6 +2,7 @@
 
 ``entry``    before the roles start: ``-init``, ``-invite``, and the first files of ``auto_encrypt``
 ``keys``     writes and reads the keys and certificates of the node
+``servers``  finds the admission ports of the hosts of ``-retry-join``
 ``exchange`` the messages of the admission port, and its client
 ``port``     the listener of a server, which takes callers without a certificate
 ``office``   answers its requests
