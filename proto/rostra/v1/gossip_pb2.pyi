@@ -1039,22 +1039,28 @@ class ListKeysRequest(_message.Message):
     POOL_FIELD_NUMBER: _builtins.int
     RELAY_FACTOR_FIELD_NUMBER: _builtins.int
     LOCAL_ONLY_FIELD_NUMBER: _builtins.int
+    ONLY_FIELD_NUMBER: _builtins.int
     pool: Global___Pool.ValueType
     """Which pool; default LAN."""
     relay_factor: _builtins.int
     """Number of members through which each answer is also relayed, 0 to 5."""
     local_only: _builtins.bool
     """Ask this node only."""
+    @_builtins.property
+    def only(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If not empty, the query goes directly to these members, which do not pass it on. Since 0.4."""
+
     def __init__(
         self,
         *,
         pool: Global___Pool.ValueType = ...,
         relay_factor: _builtins.int = ...,
         local_only: _builtins.bool = ...,
+        only: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_only", b"local_only", "pool", b"pool", "relay_factor", b"relay_factor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["local_only", b"local_only", "only", b"only", "pool", b"pool", "relay_factor", b"relay_factor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1170,6 +1176,7 @@ class ChangeKeyRequest(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     POOL_FIELD_NUMBER: _builtins.int
     RELAY_FACTOR_FIELD_NUMBER: _builtins.int
+    ONLY_FIELD_NUMBER: _builtins.int
     action: Global___KeyAction.ValueType
     """What to do."""
     key: _builtins.bytes
@@ -1178,6 +1185,10 @@ class ChangeKeyRequest(_message.Message):
     """Which pool; default LAN."""
     relay_factor: _builtins.int
     """Number of members through which each answer is also relayed, 0 to 5."""
+    @_builtins.property
+    def only(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If not empty, the query goes directly to these members, which do not pass it on. Since 0.4."""
+
     def __init__(
         self,
         *,
@@ -1185,10 +1196,11 @@ class ChangeKeyRequest(_message.Message):
         key: _builtins.bytes = ...,
         pool: Global___Pool.ValueType = ...,
         relay_factor: _builtins.int = ...,
+        only: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "key", b"key", "pool", b"pool", "relay_factor", b"relay_factor"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "key", b"key", "only", b"only", "pool", b"pool", "relay_factor", b"relay_factor"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1245,6 +1257,47 @@ class ChangeKeyResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ChangeKeyResponse: _TypeAlias = ChangeKeyResponse  # noqa: Y015
+
+@_typing.final
+class SetKeysRequest(_message.Message):
+    """SetKeysRequest has the whole keyring."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
+        """At least one, each of 16, 24 or 32 bytes. The first one encrypts."""
+
+    def __init__(
+        self,
+        *,
+        keys: _abc.Iterable[_builtins.bytes] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keys", b"keys"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetKeysRequest: _TypeAlias = SetKeysRequest  # noqa: Y015
+
+@_typing.final
+class SetKeysResponse(_message.Message):
+    """SetKeysResponse is sent when the keys are on disk and in use."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetKeysResponse: _TypeAlias = SetKeysResponse  # noqa: Y015
 
 @_typing.final
 class Coordinate(_message.Message):

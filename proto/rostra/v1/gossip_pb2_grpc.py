@@ -101,6 +101,11 @@ class GossipServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_gossip__pb2.ChangeKeyRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_gossip__pb2.ChangeKeyResponse.FromString,
                 _registered_method=True)
+        self.SetKeys = channel.unary_unary(
+                '/rostra.v1.GossipService/SetKeys',
+                request_serializer=rostra_dot_v1_dot_gossip__pb2.SetKeysRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_gossip__pb2.SetKeysResponse.FromString,
+                _registered_method=True)
         self.ListCoordinates = channel.unary_unary(
                 '/rostra.v1.GossipService/ListCoordinates',
                 request_serializer=rostra_dot_v1_dot_gossip__pb2.ListCoordinatesRequest.SerializeToString,
@@ -199,6 +204,14 @@ class GossipServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetKeys(self, request, context):
+        """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+        queries of other members, and sends its own only with the field `only`.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListCoordinates(self, request, context):
         """ListCoordinates returns the network coordinates known here.
         """
@@ -268,6 +281,11 @@ def add_GossipServiceServicer_to_server(servicer, server):
                     servicer.ChangeKey,
                     request_deserializer=rostra_dot_v1_dot_gossip__pb2.ChangeKeyRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_gossip__pb2.ChangeKeyResponse.SerializeToString,
+            ),
+            'SetKeys': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetKeys,
+                    request_deserializer=rostra_dot_v1_dot_gossip__pb2.SetKeysRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_gossip__pb2.SetKeysResponse.SerializeToString,
             ),
             'ListCoordinates': grpc.unary_unary_rpc_method_handler(
                     servicer.ListCoordinates,
@@ -601,6 +619,33 @@ class GossipService(object):
             '/rostra.v1.GossipService/ChangeKey',
             rostra_dot_v1_dot_gossip__pb2.ChangeKeyRequest.SerializeToString,
             rostra_dot_v1_dot_gossip__pb2.ChangeKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetKeys(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.GossipService/SetKeys',
+            rostra_dot_v1_dot_gossip__pb2.SetKeysRequest.SerializeToString,
+            rostra_dot_v1_dot_gossip__pb2.SetKeysResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -63,6 +63,10 @@ class GossipServiceStub:
     """ListKeys asks every member for its gossip keys."""
     ChangeKey: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ChangeKeyRequest, _gossip_pb2.ChangeKeyResponse]
     """ChangeKey installs, uses or removes a gossip key on every member."""
+    SetKeys: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]
+    """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+    queries of other members, and sends its own only with the field `only`.
+    """
     ListCoordinates: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]
     """ListCoordinates returns the network coordinates known here."""
 
@@ -101,6 +105,10 @@ class GossipServiceAsyncStub(GossipServiceStub):
     """ListKeys asks every member for its gossip keys."""
     ChangeKey: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ChangeKeyRequest, _gossip_pb2.ChangeKeyResponse]  # type: ignore[assignment]
     """ChangeKey installs, uses or removes a gossip key on every member."""
+    SetKeys: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]  # type: ignore[assignment]
+    """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+    queries of other members, and sends its own only with the field `only`.
+    """
     ListCoordinates: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]  # type: ignore[assignment]
     """ListCoordinates returns the network coordinates known here."""
 
@@ -208,6 +216,16 @@ class GossipServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_gossip_pb2.ChangeKeyResponse, _abc.Awaitable[_gossip_pb2.ChangeKeyResponse]]:
         """ChangeKey installs, uses or removes a gossip key on every member."""
+
+    @_abc_1.abstractmethod
+    def SetKeys(
+        self,
+        request: _gossip_pb2.SetKeysRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_gossip_pb2.SetKeysResponse, _abc.Awaitable[_gossip_pb2.SetKeysResponse]]:
+        """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
+        queries of other members, and sends its own only with the field `only`.
+        """
 
     @_abc_1.abstractmethod
     def ListCoordinates(

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from rostra.errors import ConfigError
+from rostra.errors import ConfigError, Unavailable
 from rostra.gossip.storage import KnownPeers, PoolStorage
 
 _log = logging.getLogger("rostra.gossip")
@@ -51,6 +51,14 @@ class Persistence:
         except OSError as error:
             where = {"pool": self._pool, "error": error.strerror}
             _log.error("the keyring could not be written: after a restart this member would use the old one", extra=where)
+
+    def replace_keys(self, keys: Sequence[bytes]) -> None:
+        """As ``save_keys``, but raises ``Unavailable`` if the keyring cannot be written."""
+        try:
+            if self._storage is not None:
+                self._storage.save_keys(keys)
+        except OSError as error:
+            raise Unavailable(f"the keyring of the {self._pool.upper()} pool cannot be written: {error.strerror}") from None
 
     def on_change(self) -> None:
         """Marks the known peers as changed."""

@@ -82,6 +82,9 @@ class PoolConfig(Struct, frozen=True):
     advertise_port: int = 0
     timing: Timing = LAN
     keys: Sequence[bytes] = ()
+    has_private_keys: bool = False
+    """As after ``Pool.set_keys``."""
+
     verify_incoming: bool = True
     verify_outgoing: bool = True
     compress: bool = True
@@ -126,7 +129,7 @@ class Pool:
         self._log = PoolLog(config.pool, config.name)
         self._rng = random.Random()
         self._sockets: tuple[socket.socket, socket.socket] | None = None
-        self._keys: tuple[bytes, ...] = ()
+        self._keyring: Keyring | None = None
         self._known = KnownPeers()
         self._unheard: dict[str, str] = {}
         """The members of the last run that this run has not heard of: host:port by name."""
@@ -145,7 +148,8 @@ class Pool:
         """Reads the keyring and binds the address, so that problems with either are found before anything starts. ``run`` calls this if the
         caller did not."""
         if self._sockets is None:
-            self._keys = self._persistence.load_keys(self.config.keys)
+            keys = self._persistence.load_keys(self.config.keys)
+            self._keyring = Keyring(keys, is_private=self.config.has_private_keys) if keys else None
             self._sockets = transport.bind(self.config.bind_host, self.config.bind_port)
         return Address.parse(*self._sockets[0].getsockname()[:2])
 
@@ -196,7 +200,7 @@ class Pool:
             self._belonging = Belonging(config.name, config.place, known.cluster, has_addresses=has_addresses)
         envelope = Envelope(
             entropy=os.urandom,
-            keyring=Keyring(self._keys) if self._keys else None,
+            keyring=self._keyring,
             label=config.label,
             verify_incoming=config.verify_incoming,
             verify_outgoing=config.verify_outgoing,
@@ -255,7 +259,7 @@ class Pool:
     @property
     def keys(self) -> tuple[bytes, ...]:
         """This member's own keyring, primary first."""
-        return self._core.keys if self._running is not None else self._keys
+        return self._keyring.keys if self._keyring is not None else ()
 
     def members(self) -> list[Member]:
         """Returns all members in any status, unordered."""
@@ -354,18 +358,35 @@ class Pool:
         run = self._asked[key] = QueryRun()
         return run
 
-    async def change_keys(self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0) -> KeyringResult:
-        """Installs, uses or removes a key on every member, including this one."""
-        if not self.is_encrypted:
-            raise BadRequest("the pool is not encrypted: this member has no keyring", field="key")
-        alive = [member.name for member in self.members() if member.status is MemberStatus.ALIVE]
-        payload = encode_serf(KeyRequest(key=key))
-        return await collect_key_responses(self.query(QueryRequest(operation.value, payload, relay_factor=relay_factor)), alive)
+    async def change_keys(
+        self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0, only: Sequence[str] = ()
+    ) -> KeyringResult:
+        """Installs, uses or removes a key on every member, including this one. ``only``: as in ``QueryRequest``."""
+        if self._own_keyring().is_private and not only:
+            raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip: use rostra keyring")
+        asked = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
+        request = QueryRequest(operation.value, encode_serf(KeyRequest(key=key)), relay_factor=relay_factor, only=only)
+        return await collect_key_responses(self.query(request), asked)
 
-    async def list_keys(self, *, relay_factor: int = 0, local_only: bool = False) -> KeyringResult:
+    def set_keys(self, keys: Sequence[bytes]) -> None:
+        """Stores and uses these keys, primary first. From now on, this member ignores Serf's key queries, and broadcasts none."""
+        keyring = self._own_keyring()
+        keyring.is_private = True
+        if Keyring(keys).keys != keyring.keys:
+            self._persistence.replace_keys(keys)
+            keyring.replace(keys)
+
+    def _own_keyring(self) -> Keyring:
+        if self._sockets is None:
+            raise NotReady(f"the {self.config.pool.upper()} pool is not running")
+        if self._keyring is None:
+            raise BadRequest("the pool is not encrypted: this member has no keyring", field="key")
+        return self._keyring
+
+    async def list_keys(self, *, relay_factor: int = 0, local_only: bool = False, only: Sequence[str] = ()) -> KeyringResult:
         """Returns the keys of every member; with ``local_only``, only those of this member."""
         if not local_only:
-            return await self.change_keys(KeyOperation.LIST, relay_factor=relay_factor)
+            return await self.change_keys(KeyOperation.LIST, relay_factor=relay_factor, only=only)
         keys = [encode_key(key) for key in self.keys]
         return KeyringResult(1, 1, {}, {}, dict.fromkeys(keys, 1), dict.fromkeys(keys[:1], 1))
 

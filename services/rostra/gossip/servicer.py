@@ -85,9 +85,13 @@ class GossipPool(Protocol):
     @property
     def is_encrypted(self) -> bool: ...
 
-    async def list_keys(self, *, relay_factor: int = 0, local_only: bool = False) -> KeyringResult: ...
+    async def list_keys(self, *, relay_factor: int = 0, local_only: bool = False, only: Sequence[str] = ()) -> KeyringResult: ...
 
-    async def change_keys(self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0) -> KeyringResult: ...
+    async def change_keys(
+        self, operation: KeyOperation, key: bytes = b"", *, relay_factor: int = 0, only: Sequence[str] = ()
+    ) -> KeyringResult: ...
+
+    def set_keys(self, keys: Sequence[bytes]) -> None: ...
 
 
 class GossipBackend(Protocol):
@@ -242,7 +246,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
 
     async def ListKeys(self, request: gossip_pb2.ListKeysRequest, context: Any) -> gossip_pb2.ListKeysResponse:
         _, pool = self._pool(request.pool)
-        found = await pool.list_keys(relay_factor=_relay_factor(request.relay_factor), local_only=request.local_only)
+        found = await pool.list_keys(relay_factor=_relay_factor(request.relay_factor), local_only=request.local_only, only=request.only)
         # A message means that a member responded but could not list all its keys, so it counts as an error.
         errors = {**found.messages, **found.errors}
         return gossip_pb2.ListKeysResponse(keys=found.keys, primary_keys=found.primary_keys, members=found.members, errors=errors)
@@ -254,8 +258,15 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
             raise BadRequest(f"action {request.action} is not one that this version knows", field="action")
         if len(request.key) not in KEY_SIZES:
             raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(request.key)}", field="key")
-        done = await pool.change_keys(operation, request.key, relay_factor=_relay_factor(request.relay_factor))
+        done = await pool.change_keys(operation, request.key, relay_factor=_relay_factor(request.relay_factor), only=request.only)
         return gossip_pb2.ChangeKeyResponse(members=done.members, responses=done.responses, errors=done.errors)
+
+    async def SetKeys(self, request: gossip_pb2.SetKeysRequest, context: Any) -> gossip_pb2.SetKeysResponse:
+        if not request.keys or any(len(key) not in KEY_SIZES for key in request.keys):
+            raise BadRequest("keys: at least one is needed, and each has 16, 24 or 32 bytes", field="keys")
+        for pool in self._gossip.pools.values():
+            pool.set_keys(list(request.keys))
+        return gossip_pb2.SetKeysResponse()
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
         _, pool = self._pool(request.pool)

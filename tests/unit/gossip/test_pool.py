@@ -33,6 +33,7 @@ from rostra.gossip.wire.filters import NodeFilter
 from rostra.gossip.wire.keyring import Keyring
 from rostra.gossip.wire.messages import Ack, Alive, Err, Ping, encode_message
 from rostra.gossip.wire.packets import decode_packet
+from rostra.gossip.wire.serf_messages import KeyRequest, encode_serf
 from rostra.gossip.wire.streams import StreamDecoder
 from rostra.gossip.wire.tags import encode_tags
 from rostra.gossip.wire.versions import OURS
@@ -188,6 +189,48 @@ async def test_keys_are_rotated_and_kept(pools: Pools, tmp_path: Path) -> None:
     await pools.stop(a)
     again = await pools.start("again", keys=[old], storage=storage)
     assert again.keys == (new,)  # the file wins over the configuration
+
+
+async def test_a_key_for_some_members_reaches_no_other(pools: Pools) -> None:
+    old, new = bytes(16), bytes(32)
+    a, b = await pools.pair(keys=[old])
+    c = await pools.start("c", keys=[old])
+    await c.join([str(a.address), str(b.address)])
+    result = await a.change_keys(KeyOperation.INSTALL, new, only=["b"])
+    assert (result.members, result.responses, dict(result.errors)) == (1, 1, {})
+    assert sorted((await b.list_keys()).keys.values()) == [1, 3]
+    assert (a.keys, b.keys, c.keys) == ((old,), (old, new), (old,))
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+async def test_a_member_with_private_keys_ignores_key_queries(pools: Pools, tmp_path: Path, is_restarted: bool) -> None:
+    old, new, other = bytes(16), bytes(32), bytes(24)
+    storage = PoolStorage(tmp_path, "lan")
+    a = await pools.start("a", keys=[old], storage=storage)
+    a.set_keys([old, new])
+    if is_restarted:
+        await pools.stop(a)
+        a = await pools.start("a", keys=[old], storage=storage, has_private_keys=True)
+    b = await pools.start("b", keys=[old])
+    await b.join([str(a.address)])
+    asked = zip(KeyOperation, (other, new, new, b""), strict=True)
+    runs = [b.query(QueryRequest(each.value, encode_serf(KeyRequest(key=key)), timeout_s=0.3, only=["a"])) for each, key in asked]
+    async for _ in b.query(QueryRequest("later", wants_acks=True, only=["a"])):
+        break
+    assert [answer for run in runs async for answer in run] == []
+    assert a.keys == storage.load_keys() == (old, new)
+    with pytest.raises(Conflict, match="do not travel in gossip"):
+        await a.change_keys(KeyOperation.INSTALL, other)
+    assert not (await a.change_keys(KeyOperation.INSTALL, new, only=["b"])).errors
+
+
+async def test_keys_that_cannot_be_stored_are_not_used(pools: Pools, tmp_path: Path) -> None:
+    a = await pools.start("a", keys=[bytes(16)], storage=PoolStorage(tmp_path, "lan"))
+    (tmp_path / "lan.keyring").unlink()
+    (tmp_path / "lan.keyring").mkdir()
+    with pytest.raises(Unavailable, match="cannot be written"):
+        a.set_keys([bytes(32)])
+    assert a.keys == (bytes(16),)
 
 
 async def test_a_pool_without_encryption_has_no_keys_to_change(pools: Pools) -> None:

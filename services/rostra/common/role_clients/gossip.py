@@ -248,21 +248,39 @@ class GossipClient:
             call.cancel()
 
     async def list_keys(
-        self, pool: str = LAN, *, relay_factor: int = 0, local_only: bool = False, timeout_s: float = KEYS_TIMEOUT_S
+        self,
+        pool: str = LAN,
+        *,
+        relay_factor: int = 0,
+        local_only: bool = False,
+        only: Sequence[str] = (),
+        timeout_s: float = KEYS_TIMEOUT_S,
     ) -> KeyList:
-        """The gossip keys, and how many members have each of them."""
-        request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only)
+        """The gossip keys, and how many members have each of them. ``only``: as in ``change_key``."""
+        request = gossip_pb2.ListKeysRequest(pool=_pool(pool), relay_factor=relay_factor, local_only=local_only, only=only)
         answer = await answer_of(self._stub.ListKeys(request, timeout=timeout_s))
         return KeyList(dict(answer.keys), dict(answer.primary_keys), answer.members, dict(answer.errors))
 
     async def change_key(
-        self, action: KeyAction, key: bytes, pool: str = LAN, *, relay_factor: int = 0, timeout_s: float = KEYS_TIMEOUT_S
+        self,
+        action: KeyAction,
+        key: bytes,
+        pool: str = LAN,
+        *,
+        relay_factor: int = 0,
+        only: Sequence[str] = (),
+        timeout_s: float = KEYS_TIMEOUT_S,
     ) -> KeyChange:
-        """Installs a key on every member, makes it the primary key, or removes it."""
+        """Installs a key on every member, makes it the primary key, or removes it. If ``only`` is not empty, these members get one
+        datagram each, and no other member sees the key. Repeat the call for those that did not answer."""
         number = gossip_pb2.KeyAction.ValueType(action.value)
-        request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor)
+        request = gossip_pb2.ChangeKeyRequest(action=number, key=key, pool=_pool(pool), relay_factor=relay_factor, only=only)
         answer = await answer_of(self._stub.ChangeKey(request, timeout=timeout_s))
         return KeyChange(answer.members, answer.responses, dict(answer.errors))
+
+    async def set_keys(self, keys: Sequence[bytes], timeout_s: float = HOLD_S) -> None:
+        """Stores and uses these keys, primary first, in all pools of the node. From then on, it ignores Serf's key queries."""
+        await answer_of(self._stub.SetKeys(gossip_pb2.SetKeysRequest(keys=keys), timeout=timeout_s))
 
     async def stats(self, timeout_s: float = 1.0) -> Mapping[str, Mapping[str, str]]:
         """The statistics of the pools, as groups for ``rostra info``."""

@@ -140,6 +140,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         # Only catalogs call these two. Tokens fire events with CatalogService.
         "ReportMissing": Row(None, None, Only(Peer.NODE)),
         "SendUserEvent": Row(None, None, Only(Peer.NODE)),
+        "SetKeys": Row(None, None, None),
     },
     "rostra.v1.CatalogService": {
         "Register": _everywhere(Token("node:write, service:write"), "PUT /v1/catalog/register", WRITE),

@@ -19,6 +19,8 @@ class KeyOperation(enum.Enum):
     LIST = "_serf_list-keys"
 
 
+KEY_QUERIES: Final = frozenset(operation.value for operation in KeyOperation)
+
 _LISTED_KEYS_MAX: Final = 16
 """More keys do not fit into a response of 1024 bytes."""
 

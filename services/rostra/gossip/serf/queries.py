@@ -41,6 +41,9 @@ class QueryRequest(Struct, frozen=True):
     timeout_s: float = 0.0
     """0: the default, which grows with the logarithm of the pool."""
 
+    only: Sequence[str] = ()
+    """If not empty, each of these members gets the query in one datagram, and does not pass it on."""
+
 
 class QueryAcked(Struct, frozen=True):
     """A member has received this member's query. Reported once for each member."""
@@ -105,7 +108,7 @@ class Queries:
             port=source.port,
             source_node=source_node,
             filters=encode_filters(request.filters),
-            flags=QueryFlag.ACK if request.wants_acks else 0,
+            flags=(QueryFlag.ACK if request.wants_acks else 0) | (QueryFlag.NO_BROADCAST if request.only else 0),
             relay_factor=request.relay_factor,
             timeout_ns=round(timeout_s * 1e9),
             name=request.name,

@@ -16,6 +16,7 @@ from rostra.common.model.members import MemberChange
 from rostra.errors import BadRequest
 from rostra.gossip.serf.conflict import NameVote
 from rostra.gossip.serf.events import UserEvents
+from rostra.gossip.serf.key_queries import KEY_QUERIES
 from rostra.gossip.serf.lamport import LAST_TIME
 from rostra.gossip.serf.members import SerfMembers
 from rostra.gossip.serf.queries import (
@@ -89,6 +90,7 @@ class SerfLayer:
     ) -> None:
         self._membership = membership
         self._queues = queues
+        self._keyring = keyring
         self._timing = timing
         self._name = membership.local.name
         self._votes_on_names = votes_on_names
@@ -220,6 +222,8 @@ class SerfLayer:
     def _on_query(self, query: Query, payload: bytes) -> None:
         if not self.queries.receive(query):
             return
+        if query.name in KEY_QUERIES and self._keyring is not None and self._keyring.is_private:
+            return
         if not query.flags & QueryFlag.NO_BROADCAST:
             self._queues.queries.add(encode_message(User(payload=payload)))
         self._events += self._responder.on_query(query)
@@ -248,7 +252,12 @@ class SerfLayer:
     def ask(self, request: QueryRequest, now: float) -> QueryKey:
         default_s = default_timeout_s(self._timing.gossip_interval_s, self._timing.query_timeout_mult, self.members.alive_count)
         query = self.queries.ask(request, self._membership.local.address, self._name, request.timeout_s or default_s, now)
-        self._on_query(query, encode_serf(query))
+        payload = encode_serf(query)
+        if request.only:
+            self.queries.receive(query)
+            self._direct += [DirectMessage(address, payload) for address in map(self.members.address, request.only) if address is not None]
+        else:
+            self._on_query(query, payload)
         return query.ltime, query.query_id
 
     def user_event(self, name: str, payload: bytes, *, coalesce: bool) -> None:

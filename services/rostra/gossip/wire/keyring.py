@@ -11,9 +11,12 @@ from rostra.gossip.wire.boxes import KEY_SIZES
 
 
 class Keyring:
-    """An ordered set of keys, primary first. Never empty: a pool without encryption has no keyring."""
+    """An ordered set of keys, primary first. Never empty: a pool without encryption has no keyring.
 
-    def __init__(self, keys: Sequence[bytes]) -> None:
+    ``is_private``: the keys reach this member outside gossip, so it ignores Serf's key queries."""
+
+    def __init__(self, keys: Sequence[bytes], *, is_private: bool = False) -> None:
+        self.is_private = is_private
         if not keys:
             raise BadRequest("a keyring needs at least one key", field="encrypt")
         self._keys: list[bytes] = []
@@ -27,6 +30,9 @@ class Keyring:
     @property
     def primary(self) -> bytes:
         return self._keys[0]
+
+    def replace(self, keys: Sequence[bytes]) -> None:
+        self._keys = list(Keyring(keys).keys)
 
     def install(self, key: bytes) -> None:
         """Adds ``key`` for decryption. Has no effect if it is already installed."""
