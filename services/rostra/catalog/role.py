@@ -246,7 +246,7 @@ class CatalogRole:
         self.replica: AccessReplica | None = None
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
-        self.admissions = Admissions(parts, self.members, admission) if admission is not None else None
+        self.admissions = Admissions(parts, self.members, self._consensus, admission) if admission is not None else None
         self.secrets = SecretsKeeper(parts, admission.heritage) if admission is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)

@@ -16,6 +16,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
@@ -25,17 +26,30 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.access.identities import DNS
 from rostra.common.access.levels import Level, Resource
 from rostra.common.admission.invitation import Invite
-from rostra.common.model.access import RESERVED, AdmitNode, Invitation, NodeIdentity, SetAccess, TemplatedPolicy, Token, digest
+from rostra.common.model.access import (
+    RESERVED,
+    AdmitNode,
+    Invitation,
+    Membership,
+    NodeIdentity,
+    NoteMember,
+    SetAccess,
+    TemplatedPolicy,
+    Token,
+    digest,
+)
 from rostra.common.model.access_rules import is_identity, is_uuid
+from rostra.common.model.addresses import same_host
 from rostra.common.model.admission import Heritage, issuer_of, node_accessor
-from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, HealthStatus
+from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.rpc.caller import acting_for
 from rostra.common.telemetry.clock_check import BOUND_S
-from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
+from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError, Unavailable
 from rostra.v1 import common_pb2
 
 log = logging.getLogger("rostra.catalog")
@@ -50,12 +64,14 @@ TRY_AGAIN_S: Final = 0.25
 
 
 class AdmissionSettings(Struct, frozen=True, kw_only=True):
-    """``fingerprint`` is that of the authority. ``own_secret`` is the secret of this node's token."""
+    """``fingerprint`` is that of the authority. ``own_secret`` is the secret of this node's token, and ``own_key`` the digest of its
+    public key."""
 
     fingerprint: bytes
     domain: str
     own_secret: str
     heritage: Callable[[], Heritage]
+    own_key: bytes = b""
 
 
 async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
@@ -68,11 +84,17 @@ class Admissions:
     """For a server of a cluster that began with ``-init``."""
 
     def __init__(
-        self, parts: CatalogParts, members: MemberTracker, settings: AdmissionSettings, clock_ns: Callable[[], int] = time.time_ns
+        self,
+        parts: CatalogParts,
+        members: MemberTracker,
+        consensus: ConsensusClient,
+        settings: AdmissionSettings,
+        clock_ns: Callable[[], int] = time.time_ns,
     ) -> None:
         self._parts = parts
         self._reads = FreshReads(parts)
         self._members = members
+        self._consensus = consensus
         self._settings = settings
         self._clock_ns = clock_ns
 
@@ -115,9 +137,10 @@ class Admissions:
             raise NotReady("this server's gossip has not named the members yet")
         return servers[:MAX_ADDRESSES]
 
-    async def admit(self, secret: str, expires_s: int, node: str, node_secret: str) -> Invitation:
+    async def admit(self, secret: str, expires_s: int, node: str, node_secret: str, *, key: bytes = b"", host: str = "") -> Invitation:
         """Uses the invitation with this secret, and stores a token with ``node_secret`` for the node. A repeated request uses nothing.
-        ``expires_s`` is what the text of the invitation says; it only chooses the words of a refusal."""
+        ``expires_s`` is what the text of the invitation says; it only chooses the words of a refusal. ``key`` is the digest of the node's
+        public key, and ``host`` is where the request came from. Raises ``Unavailable`` while the name is not free."""
         if not is_identity(node):
             raise BadRequest("the node name may have only letters, digits, and inner . - _: choose another with -node", field="node")
         if not is_uuid(node_secret) or node_secret.startswith(RESERVED):
@@ -126,25 +149,31 @@ class Admissions:
         self.servers()  # without gossip, it is unknown who is alive
         with acting_for(secret or node_secret), self._parts.audit.record(Change("admit", "node", node, node_accessor(node))) as recording:
             invited, terms = self._invitation(secret, expires_s)
-            token = self._token(node, node_secret, f"invitation {invited}")
+            token = self._token(node, node_secret, BY_INVITATION + invited, Membership(terms.for_servers, invited, key, host))
             old = self._store.access.tokens.get(token.accessor_id)
             is_own = old is not None and digest(old.secret_id) == digest(node_secret)
             if old is not None and is_own and old.description == token.description:
                 recording.outcome = CommandOutcome(old.modify_index)
                 return terms
             if not is_own:
-                self._require_free(node, old, terms)
-            recording.outcome = CommandOutcome(await self._use(AdmitNode(token, invited, old.modify_index if old else 0)))
+                self._require_free(node, old, terms, host)
+            try:
+                recording.outcome = CommandOutcome(await self._use(AdmitNode(token, invited, old.modify_index if old else 0)))
+            except Conflict as error:
+                if self._store.access.member(node) == old:
+                    raise
+                raise Unavailable(str(error)) from None
         return terms
 
     async def keep_own_token(self) -> None:
-        """Stores the token of this server whenever it is missing: at the first start, and after a restore. Runs until cancelled."""
+        """Stores the record of this server when it is missing or lacks something, as long as the server is in Raft. A removal takes it out
+        of Raft first. Runs until cancelled."""
         while True:
             while self._own_token_command() is None:
                 await self._parts.driver.publications.changed((ACCESS_TOPIC,))
             try:
                 await self._reads.wait(Consistency.DEFAULT)
-                if (command := self._own_token_command()) is not None:
+                if (command := self._own_token_command()) is not None and await self._is_in_raft():
                     await self._parts.writes.write(command)
             except RostraError as error:
                 log.debug("the token of this node cannot be stored yet", extra={"reason": error})
@@ -171,19 +200,33 @@ class Admissions:
         now_ns = self._clock_ns()
         return any(abs(each - created_ns) < ARRIVAL_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
-    def _own_token_command(self) -> AdmitNode | None:
-        token = self._token(self._parts.identity.name, self._settings.own_secret, "the authority's key")
-        old = self._store.access.tokens.get(token.accessor_id)
-        return None if old is not None and old.secret_id == token.secret_id else AdmitNode(token, "", old.modify_index if old else 0)
+    async def _is_in_raft(self) -> bool:
+        if self._parts.leadership.current.is_leader:
+            return True
+        return any(each.node_id == self._parts.identity.id for each in (await self._consensus.get_configuration()).members)
 
-    def _token(self, node: str, secret: str, means: str) -> Token:
+    def _own_token_command(self) -> AdmitNode | NoteMember | None:
+        identity, settings, store = self._parts.identity, self._settings, self._store
+        old = store.access.member(identity.name)
+        if old is None or old.secret_id != settings.own_secret:
+            own = Membership(is_server=True, key=settings.own_key, address=identity.address)
+            return AdmitNode(self._token(identity.name, settings.own_secret, BY_AUTHORITY, own), "", old.modify_index if old else 0)
+        if store.access.heritage is None or (old.membership is not None and old.membership.is_server):
+            return None
+        known = membership_of(store, old)
+        own = replace(known, is_server=True, key=known.key or settings.own_key, address=known.address or identity.address)
+        return NoteMember(old.accessor_id, old.create_index, own)
+
+    def _token(self, node: str, secret: str, means: str, membership: Membership) -> Token:
+        """A membership needs level 4. The log has that level once it has the secrets, and never loses it."""
         return Token(
             node_accessor(node),
             secret,
-            f"node {node}, admitted with {means}",
+            f"node {node}, {means}",
             node_identities=(NodeIdentity(node, self._parts.identity.datacenter),),
             templated_policies=(TemplatedPolicy(DNS),),
             is_local=True,
+            membership=None if self._store.access.heritage is None else replace(membership, renewed_ns=self._clock_ns()),
         )
 
     def _invitation(self, secret: str, expires_s: int) -> tuple[str, Invitation]:
@@ -195,16 +238,23 @@ class Admissions:
             raise PermissionDenied(f"the invitation expired on {datetime.fromtimestamp(expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC")
         raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
 
-    def _require_free(self, node: str, old: Token | None, terms: Invitation) -> None:
-        """A node of the catalog without ``serfHealth`` has no agent, and counts as alive."""
-        name, store = fold(node), self._store
-        health = store.checks.get((name, fold(SERF_HEALTH)))
+    def _require_free(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
+        """A name in gossip proves nothing, and may be the newcomer's own. A node without ``serfHealth`` counts as alive."""
+        store = self._store
+        node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))
+        lives = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
+        if old is None:
+            if lives and (health is None or not terms.for_servers):  # a leader of version 0.3 registers a server before its admission
+                raise Unavailable(f"the catalog has a node with the name {name}: choose another with -node, or deregister that node")
+            return
+        known, advice = membership_of(store, old), f"choose another with -node, or run rostra node remove {name}"
         gone = (MemberStatus.FAILED, MemberStatus.LEFT)
-        if (
-            any(fold(each.name) == name and each.status not in gone for each in self._members.members.values())
-            or (name in store.nodes and (health is None or health.status is not HealthStatus.CRITICAL))
-            or (old is not None and self._is_recent(old.create_time_ns))
-        ):
-            raise Conflict(f"a living node has the name {node}: choose another with -node, or wait until that node has left or failed")
-        if not terms.for_servers and (name, CONSUL_SERVICE) in store.services:
-            raise Conflict(f"a server has the name {node}: choose another with -node, or remove it with rostra force-leave")
+        elsewhere = any(each.status not in gone and not same_host(each.address, host) for each in self._members.named(name))
+        if lives or elsewhere or self._is_recent(old.create_time_ns):
+            raise Unavailable(f"a living node has the name {name}: {advice}")
+        if terms.for_servers:
+            return
+        if known.is_server:
+            raise Unavailable(f"a server has the name {name}: {advice}")
+        if not any(address and same_host(address, host) for address in (known.address, node.address if node is not None else "")):
+            raise Unavailable(f"a member at another address has the name {name}, and may return: {advice}")

@@ -8,11 +8,11 @@ The refusal comes before the log, because every version must apply what is in th
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from rostra.catalog.store.store import Store, fold
+from rostra.common.model.addresses import same_host
 from rostra.common.model.catalog import SERF_HEALTH, Deregistration, HealthStatus, Node, Registration
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.members import Member, MemberStatus
@@ -80,7 +80,7 @@ def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool)
     if holder is None or (not is_sync and fold(holder.name) == fold(node.name)):
         return
     if named is None:
-        if _is_passing(store, holder) and not _same_host(holder.address, node.address):
+        if _is_passing(store, holder) and not same_host(holder.address, node.address):
             raise Conflict(
                 f'node ID "{node.id}" is that of node {holder.name} ({holder.address}), and gossip cannot be asked whether that is alive',
                 retry_after_s=UNDECIDED_S,
@@ -96,7 +96,7 @@ def _require_id(node: Node, store: Store, named: Named | None, *, is_sync: bool)
 def _is_renamed(former: Member, node: Node, named: Named) -> bool:
     """Whether the same agent was restarted under a new name, before gossip noticed that the old member is gone. It then has the same
     address, and a second agent at this address would have another port. The later run has the higher incarnation."""
-    if not _same_host(former.address, node.address):
+    if not same_host(former.address, node.address):
         return False
     now = next((each for each in named(node.name) if _stands_for(each, node) and each.status in _LIVING), None)
     return now is None or (former.port == now.port and former.incarnation <= now.incarnation)
@@ -108,7 +108,7 @@ def _reserved(name: str, holder: Node, *, is_alive: bool) -> Conflict:
 
 
 def _stands_for(member: Member, node: Node) -> bool:
-    return member.name == node.name and _id(member) == fold(node.id) and _same_host(member.address, node.address)
+    return member.name == node.name and _id(member) == fold(node.id) and same_host(member.address, node.address)
 
 
 def _id(member: Member) -> str:
@@ -119,16 +119,3 @@ def _is_passing(store: Store, node: Node) -> bool:
     """Whether gossip last reported the node as alive. False for a node that is not a member."""
     check = store.checks.get((fold(node.name), fold(SERF_HEALTH)))
     return check is not None and check.status is not HealthStatus.CRITICAL
-
-
-def _same_host(one: str, other: str) -> bool:
-    """Gossip writes an IPv6 address in its shortest form and without a zone. An agent writes it as it was configured."""
-    return one == other or _plain(one) == _plain(other)
-
-
-def _plain(host: str) -> str:
-    try:
-        address = ipaddress.ip_address(host.partition("%")[0])
-    except ValueError:
-        return host
-    return str(getattr(address, "ipv4_mapped", None) or address)

@@ -93,5 +93,5 @@ def _kind(is_server: bool) -> str:
     return "servers" if is_server else "clients"
 
 
-def _time(text: str) -> str:
-    return f"{text[:10]} {text[11:19]} UTC"
+def _time(text: str | None) -> str:
+    return f"{text[:10]} {text[11:19]} UTC" if text else "never"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 from typing import Final
 
 PRIVATE_NETWORKS: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
@@ -13,3 +14,16 @@ NOT_PUBLIC_NETWORKS: Final = ("127.0.0.0/8", "::1/128", *PRIVATE_NETWORKS, "169.
 def host_port(host: str, port: int | str) -> str:
     """``host:port``, with an IPv6 address in brackets (RFC 3986 section 3.2.2)."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def same_host(one: str, other: str) -> bool:
+    """Gossip writes an IPv6 address in its shortest form and without a zone. An agent writes it as it was configured."""
+    return one == other or _plain(one) == _plain(other)
+
+
+def _plain(host: str) -> str:
+    try:
+        address = ipaddress.ip_address(host.partition("%")[0])
+    except ValueError:
+        return host
+    return str(getattr(address, "ipv4_mapped", None) or address)

@@ -3,29 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import uuid
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.catalog.admission.admissions import ARRIVAL_NS, Admissions
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.admission.invitation import Invite, read_invitation
-from rostra.common.model.access import AccessKind, Invitation, Token
+from rostra.common.model.access import AccessKind, Invitation, Membership, NoteMember, SetAccess, Token
 from rostra.common.model.admission import node_accessor
-from rostra.common.model.catalog import Node, Registration
-from rostra.common.model.members import MemberStatus
-from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration
+from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, Unavailable
 
 from ..conftest import ADMISSION, World, stop
-from ..helpers import ID_2, ID_3, member
+from ..helpers import ID_2, member
 from .test_access_service import check_rules, start
+
+HOST = "10.0.0.1"
 
 
 @pytest.fixture
 async def world() -> AsyncIterator[World]:
     world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
     await world.show_issuer()
+    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
     yield world
     await stop(world.task)
 
@@ -40,8 +44,8 @@ async def invite(world: World, **terms: int) -> Invite:
     return read_invitation((await world.access.invite(Invitation(**terms)))[1])
 
 
-async def admit(admissions: Admissions, invitation: Invite, node: str, secret: str = "") -> Invitation:
-    return await admissions.admit(invitation.secret, invitation.expires_s, node, secret or str(uuid.uuid4()))
+async def admit(admissions: Admissions, invitation: Invite, node: str, secret: str = "", host: str = HOST) -> Invitation:
+    return await admissions.admit(invitation.secret, invitation.expires_s, node, secret or str(uuid.uuid4()), key=b"key", host=host)
 
 
 def later(admissions: Admissions, time_ns: int) -> None:
@@ -63,7 +67,7 @@ async def test_a_limit_holds_for_machines_that_come_at_once(world: World, admiss
 async def test_of_two_machines_with_one_name_one_is_admitted_and_one_use_is_counted(world: World, admissions: Admissions) -> None:
     invitation = await invite(world)
     results = await asyncio.gather(admit(admissions, invitation, "a"), admit(admissions, invitation, "A"), return_exceptions=True)
-    assert [isinstance(each, Conflict) for each in results] == [False, True]
+    assert [isinstance(each, Unavailable) for each in results] == [False, True]
     (listed,) = (await world.access.list(AccessKind.TOKEN, invitations=True)).value
     assert (listed.invitation, listed.secret_id) == (Invitation(uses=1), "")
 
@@ -86,28 +90,84 @@ async def test_the_secret_of_another_token_is_refused_and_uses_nothing(world: Wo
     await admit(admissions, invitation, "a")
 
 
-async def test_a_name_is_free_only_when_its_node_is_gone(world: World, admissions: Admissions) -> None:
-    invitation, store = await invite(world), world.role.driver.state.store
-    await admit(admissions, invitation, "new")
-    await world.role.writes.write(Registration(Node("printer", "10.0.0.9")))
-    world.gossip.change(member("alive", id=ID_2))
-    world.gossip.change(member("server", server=True, id=ID_3))
-    await world.until(lambda: "server" in store.nodes)
-    old, clock = token_of(world, "new"), admissions._clock_ns
-    admissions._clock_ns = lambda: old.create_time_ns + ARRIVAL_NS - 1
-    for name in ("new", "printer", "Alive", "server"):
-        with pytest.raises(Conflict, match="a living node"):
-            await admit(admissions, invitation, name)
+async def test_the_record_has_the_kind_the_invitation_the_key_and_the_address(world: World, admissions: Admissions) -> None:
+    made, text = await world.access.invite(Invitation(for_servers=True))
+    await admit(admissions, read_invitation(text), "a")
+    known = token_of(world, "a").membership
+    assert replace(known, renewed_ns=0, seen_ns=0) == Membership(True, made.accessor_id, b"key", HOST)
+    assert known.renewed_ns >= made.create_time_ns
 
+
+async def test_a_server_marks_its_own_record(world: World) -> None:
+    await world.until(lambda: token_of(world, "n1").membership is not None)
+    own = token_of(world, "n1")
+    await world.role.writes.write(NoteMember(own.accessor_id, own.create_index, Membership(epoch=7)))
+    await world.until(lambda: token_of(world, "n1").membership.is_server)
+    assert token_of(world, "n1").membership.epoch == 7
+
+
+async def test_an_invitation_without_an_end_admits(world: World, admissions: Admissions) -> None:
+    token = Token(str(uuid.uuid4()), str(uuid.uuid4()), invitation=Invitation())
+    await world.role.writes.write(SetAccess(token, create=True))
+    later(admissions, 10**18)
+    invitation = read_invitation(admissions.text_of(token))
+    assert invitation.expires_s == 0
+    await admit(admissions, invitation, "a")
+
+
+async def test_the_token_api_sets_no_membership(world: World, admissions: Admissions) -> None:
+    await admit(admissions, await invite(world), "a")
+    old, wish = token_of(world, "a"), Membership(is_server=True)
+    await world.access.set(replace(old, membership=wish), create=False)
+    await world.access.set(Token(node_accessor("b"), membership=wish), create=True)
+    assert (token_of(world, "a").membership, token_of(world, "b").membership) == (old.membership, None)
+
+
+async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions) -> None:
+    invitation, clock = await invite(world, for_servers=True), admissions._clock_ns
+    for name in ("registered", "gossips", "new"):
+        await admit(admissions, invitation, name)
+    admissions._clock_ns = lambda: token_of(world, "new").create_time_ns + ARRIVAL_NS - 1
+    with pytest.raises(Unavailable, match="a living node"):
+        await admit(admissions, invitation, "new")
     admissions._clock_ns = clock
-    world.gossip.change(member("server", MemberStatus.FAILED, server=True, id=ID_3))
-    await world.until(lambda: store.checks.get(("server", "serfhealth")).status.value == "critical")
-    with pytest.raises(Conflict, match="a server has the name"):
-        await admit(admissions, invitation, "server")
-    await admit(admissions, await invite(world, for_servers=True), "server")
-    admissions._clock_ns = lambda: old.create_time_ns + ARRIVAL_NS
-    await admit(admissions, invitation, "new")
-    assert not world.role.access.is_secret(old.secret_id)
+    for name in ("printer", "registered"):
+        await world.role.writes.write(Registration(Node(name, HOST)))
+    world.gossip.change(member("gossips", id=ID_2))
+    await world.until(lambda: "gossips" in world.role.members.members)
+    for name, host in (("printer", HOST), ("Registered", HOST), ("gossips", "10.0.0.2")):
+        with pytest.raises(Unavailable, match="choose another with -node"):
+            await admit(admissions, invitation, name, host=host)
+
+
+async def test_a_name_that_only_gossip_knows_is_free(world: World, admissions: Admissions) -> None:
+    world.gossip.change(member("early", server=True, id=ID_2))
+    await world.until(lambda: "early" in world.role.members.members)
+    await admit(admissions, await invite(world, for_servers=True), "early", host="10.0.0.2")
+
+
+@pytest.mark.parametrize(
+    ("was_server", "for_servers", "host", "refusal"),
+    [
+        (False, False, HOST, ""),
+        (False, False, "10.0.0.5", ""),
+        (False, False, "10.0.0.2", "another address.*rostra node remove a"),
+        (False, True, "10.0.0.2", ""),
+        (True, False, HOST, "a server has the name"),
+        (True, True, "10.0.0.2", ""),
+    ],
+)
+async def test_who_replaces_a_member_that_does_not_live(
+    world: World, admissions: Admissions, was_server: bool, for_servers: bool, host: str, refusal: str
+) -> None:
+    await admit(admissions, await invite(world, for_servers=was_server), "a")
+    failed = Check(node="a", check_id=SERF_HEALTH, name="health", status=HealthStatus.CRITICAL)
+    await world.role.writes.write(Registration(Node("a", "10.0.0.5", ID_2), checks=(failed,)))
+    old, invitation = token_of(world, "a"), await invite(world, for_servers=for_servers)
+    later(admissions, ARRIVAL_NS)
+    with pytest.raises(Unavailable, match=refusal) if refusal else contextlib.nullcontext():
+        await admit(admissions, invitation, "a", host=host)
+    assert world.role.access.is_secret(old.secret_id) == bool(refusal)
 
 
 async def test_nobody_is_admitted_after_the_end_or_while_it_is_unknown_who_lives(world: World, admissions: Admissions) -> None:

@@ -14,7 +14,7 @@ from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
 from rostra.common.model.commands import level_of
 from rostra.common.model.consensus import encode_date
-from rostra.errors import Conflict, NotFound
+from rostra.errors import NotFound, Unavailable
 from rostra.v1 import command_pb2, raft_pb2
 from tests.support.virtual_time import in_virtual_time
 
@@ -68,7 +68,7 @@ async def test_a_valid_invitation_admits_and_needs_level_4_only_if_the_log_is_pa
     await admit(admissions, invitation, "a")
     commands = [command_pb2.Command.FromString(entry.data) for entry in world.consensus.log if entry.kind == raft_pb2.ENTRY_KIND_COMMAND]
     assert max(map(level_of, commands)) == level
-    with pytest.raises(Conflict, match="a living node"):
+    with pytest.raises(Unavailable, match="a living node"):
         await admit(admissions, invitation, "a")
 
 

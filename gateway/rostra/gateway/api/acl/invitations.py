@@ -29,14 +29,15 @@ class InvitationBody(Body):
 
 
 class InvitationRecord(Struct, rename="pascal"):
-    """An invitation. Only the answer to its creation has the text, which contains the secret."""
+    """An invitation. Only the answer to its creation has the text, which contains the secret. ``expiration_time`` is null if it never
+    ends."""
 
     id: str = field(name="ID")
     server: bool
     uses: int
     used: int
     create_time: str
-    expiration_time: str
+    expiration_time: str | None
     invitation: str | UnsetType = UNSET
 
 
@@ -77,5 +78,5 @@ class InvitationEndpoints(AclSubject):
 
 def _record(token: Token, text: str = "") -> InvitationRecord:
     terms = token.invitation or Invitation()
-    created, expires = format_time(token.create_time_ns), format_time(token.expiration_time_ns)
+    created, expires = format_time(token.create_time_ns), format_time(token.expiration_time_ns) if token.expiration_time_ns else None
     return InvitationRecord(token.accessor_id, terms.for_servers, terms.max_uses, terms.uses, created, expires, text or UNSET)
