@@ -11,7 +11,7 @@ from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Admit, Answer, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.tls.authority import certify, read_public_key
+from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.model.addresses import host_port
@@ -65,8 +65,8 @@ class Office:
         admissions = self._catalog.admissions
         if admissions is None:
             raise PermissionDenied("this cluster has no invitations")
-        read_public_key(request.key.encode())  # a bad key must not use the invitation
-        terms = await admissions.admit(request.invitation, request.expires_s, request.node, request.token)
+        key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
+        terms = await admissions.admit(request.invitation, request.expires_s, request.node, request.token, key=key, host=host)
         log.info("admitted a node", extra={"node": request.node, "as": "server" if terms.for_servers else "client", "from": host})
         servers = tuple(host_port(server.address, server.port) for server in admissions.servers())
         if terms.for_servers:

@@ -11,6 +11,7 @@ from rostra.agent.admission.renewal import Renewal
 from rostra.agent.assembly import Assembly
 from rostra.agent.config import Settings
 from rostra.agent.config.network import host_for_agents
+from rostra.agent.tls.authority import key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
 
@@ -42,4 +43,10 @@ def admission_settings(settings: Settings) -> AdmissionSettings:
     keys = NodeKeys(settings)
     papers = keys.folder.read_papers()
     assert papers is not None, "the roles start after the admission"
-    return AdmissionSettings(fingerprint=papers.fingerprint, domain=papers.domain, own_secret=papers.token, heritage=keys.heritage)
+    return AdmissionSettings(
+        fingerprint=papers.fingerprint,
+        domain=papers.domain,
+        own_secret=papers.token,
+        heritage=keys.heritage,
+        own_key=key_digest(read_public_key(keys.public_key())),
+    )
