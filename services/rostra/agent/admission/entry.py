@@ -22,7 +22,7 @@ from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.folder import DataFolder
-from rostra.agent.tls.authority import KeyPair, certify, fingerprint, first_certificate, read_public_key
+from rostra.agent.tls.authority import certify, fingerprint, first_certificate, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import Papers
@@ -151,8 +151,7 @@ def _from_backup(loaded: Loaded) -> tuple[Heritage, str]:
 
 
 def _inherit(keys: NodeKeys, heritage: Heritage, datacenter: str) -> None:
-    keys.keep_authority(KeyPair(heritage.authority.encode(), heritage.authority_key.encode()))
-    keys.certify_server(CertificateNames.of(datacenter, heritage.domain))
+    keys.keep_heritage(heritage, CertificateNames.of(datacenter, heritage.domain))
     keys.keep_gossip_keys(heritage.gossip_keys, is_server=True)
 
 

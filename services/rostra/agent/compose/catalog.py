@@ -36,14 +36,16 @@ def build_catalog(assembly: Assembly) -> None:
 
 def _settings(assembly: Assembly) -> CatalogSettings:
     autopilot, server = assembly.settings.autopilot, assembly.settings.server
-    backups, admission = assembly.settings.backups, None
+    backups, admission, secrets = assembly.settings.backups, None, None
     data_dir = Path(server.data_dir) if server.data_dir else None
     if assembly.settings.admission.is_on and assembly.settings.server.enabled:
-        from rostra.agent.compose.admission import admission_settings
+        from rostra.agent.compose.admission import admission_settings, secrets_settings
 
         admission = admission_settings(assembly.settings)
+        secrets = secrets_settings(assembly.settings)
     return CatalogSettings(
         admission=admission,
+        secrets=secrets,
         backups=BackupSettings(backups.to, backups.interval_s, backups.keep, backups.keep_daily, data_dir) if backups.to else None,
         seal_to=backups.seal_to,
         observer=assembly.settings.roles.observer,

@@ -119,7 +119,7 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
         return None
     if papers is None:
         merged.derive("invite", text, merged.origins[path])
-    elif invite.fingerprint != papers.fingerprint:
+    elif invite.fingerprint not in (papers.fingerprint, *papers.authorities):
         diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data folder")
     return invite
 

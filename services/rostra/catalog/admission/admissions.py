@@ -40,7 +40,7 @@ from rostra.common.model.access import (
 )
 from rostra.common.model.access_rules import is_identity, is_uuid
 from rostra.common.model.addresses import same_host
-from rostra.common.model.admission import Heritage, issuer_of, node_accessor
+from rostra.common.model.admission import Heritage, fingerprint_of, issuer_of, node_accessor
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import Member, MemberStatus
@@ -118,9 +118,10 @@ class Admissions:
     def text_of(self, token: Token) -> str:
         """What ``-invite`` takes."""
         assert token.invitation is not None
+        secrets = self._store.access.heritage
         return Invite(
             tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server))),
-            self._settings.fingerprint,
+            self._settings.fingerprint if secrets is None else fingerprint_of(secrets.authority),
             token.secret_id,
             token.invitation.for_servers,
             token.expiration_time_ns // SECOND_NS,

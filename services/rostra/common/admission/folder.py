@@ -23,6 +23,10 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     fingerprint: bytes
     token: str
     servers: tuple[str, ...] = ()
+    epoch: int = 0
+    """That of the secrets which all files have; 0: unknown."""
+    authorities: tuple[bytes, ...] = ()
+    """The fingerprints of the present authority and of former ones. ``fingerprint`` stays that of the admission."""
 
     def __repr__(self) -> str:
         return f"Papers({self.node!r})"
@@ -42,6 +46,8 @@ class AdmissionFolder:
         self.authority = self.path / "authority.pem"
         self.authority_key = self.path / "authority-key.pem"
         """Only on servers."""
+        self.secrets = self.path / "secrets.json"
+        """Only on servers: the ``Heritage``. If it exists, the files of the authority follow from it."""
         self.client_authorities = self.path / "client-authorities.pem"
         """Only on servers with ``auto_encrypt``: the authorities of all servers."""
         self.admin_env = self.data / "admin.env"
