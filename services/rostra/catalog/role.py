@@ -17,7 +17,9 @@ from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.acl.replication_servicer import AclReplicationServicer
 from rostra.catalog.acl.servicer import AclServicer
 from rostra.catalog.admission.admissions import Admissions, AdmissionSettings, check_renewal
-from rostra.catalog.admission.secrets import SecretsKeeper
+from rostra.catalog.admission.reports import Reports
+from rostra.catalog.admission.secrets import SecretsKeeper, SecretsSettings
+from rostra.catalog.admission.servicer import SecretsServicer
 from rostra.catalog.backup.announcer import announce
 from rostra.catalog.backup.servicer import SnapshotServicer
 from rostra.catalog.cluster.autopilot import Autopilot
@@ -79,6 +81,7 @@ from rostra.v1.keys_pb2_grpc import add_KeyValueServiceServicer_to_server
 from rostra.v1.maintenance_pb2_grpc import add_MaintenanceServiceServicer_to_server
 from rostra.v1.queries_pb2_grpc import add_QueryServiceServicer_to_server
 from rostra.v1.registration_pb2_grpc import add_RegistrationServiceServicer_to_server
+from rostra.v1.secrets_pb2_grpc import add_SecretsServiceServicer_to_server
 from rostra.v1.sessions_pb2_grpc import add_SessionServiceServicer_to_server
 from rostra.v1.snapshot_pb2_grpc import add_SnapshotServiceServicer_to_server
 from rostra.views.reader import CatalogWriter
@@ -113,6 +116,8 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     audit: AuditSettings | None = None
     admission: AdmissionSettings | None = None
     """None: this server was neither started with ``-init`` nor invited."""
+    secrets: SecretsSettings | None = None
+    """Only with ``admission``."""
     backups: BackupSettings | None = None
     """None: this server makes no scheduled backups."""
     seal_to: str = ""
@@ -247,7 +252,9 @@ class CatalogRole:
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
         self.admissions = Admissions(parts, self.members, self._consensus, admission) if admission is not None else None
-        self.secrets = SecretsKeeper(parts, admission.heritage) if admission is not None else None
+        self.reports = Reports(parts, self.members) if admission is not None else None
+        secrets = self._settings.secrets
+        self.secrets = SecretsKeeper(parts, self.members, self._consensus, self._gossip, secrets) if secrets is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)
             self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions)
@@ -272,6 +279,7 @@ class CatalogRole:
         handlers.add(add_SessionServiceServicer_to_server, self.sessions_servicer)
         handlers.add(add_RegistrationServiceServicer_to_server, RegistrationServicer(parts, self.session_renewals.renew))
         handlers.add(add_MaintenanceServiceServicer_to_server, MaintenanceServicer(parts, self.members, self._gossip))
+        handlers.add(add_SecretsServiceServicer_to_server, SecretsServicer(parts, self.secrets))
         handlers.add(add_QueryServiceServicer_to_server, QueryServicer(parts, self._rng))
         handlers.add(add_ConsoleServiceServicer_to_server, self.console_servicer)
         handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts))

@@ -7,4 +7,5 @@
 ``port``     the listener of a server, which takes callers without a certificate
 ``office``   answers its requests
 ``renewal``  renews the certificate while the node runs
+``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
 """

@@ -24,7 +24,7 @@ class _Secret(Struct, frozen=True, kw_only=True):
 
 
 class ShowAuthority(_Secret, frozen=True, tag="authority"):
-    """Asks for the certificate of the authority, which is public."""
+    """Asks for the certificates of the present authority and of former ones, which are public."""
 
 
 class Admit(_Secret, frozen=True, tag="admit"):
@@ -38,21 +38,26 @@ class Admit(_Secret, frozen=True, tag="admit"):
 
 
 class Renew(_Secret, frozen=True, tag="renew"):
-    """Asks for a client's certificate, with these further names."""
+    """The report of an admitted node: ``epoch`` is that of its secrets, and None before version 0.4. With ``auto_encrypt``, it asks for a
+    client's certificate with the further ``names`` and ``addresses``."""
 
     node: Annotated[str, msgspec.Meta(min_length=1, max_length=255, pattern=r"\A\S+\Z")]
     key: str
     token: str
     names: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
+    epoch: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
+    advertised: Annotated[str, msgspec.Meta(max_length=64)] = ""
 
 
 Request: TypeAlias = ShowAuthority | Admit | Renew
 
 
 class Answer(_Secret, frozen=True, omit_defaults=True):
-    """With an ``error``, nothing else is set; ``is_final``: no server would answer differently. A new client gets ``certificate`` and
-    ``gossip_keys``, a new server ``heritage``. ``servers`` has gossip addresses."""
+    """With an ``error``, nothing else is set; ``is_final``: no server would answer differently. A client gets ``certificate`` with the
+    bridges, the trusted ``authority`` or two, and ``gossip_keys``. A server gets ``heritage``. ``servers`` has gossip addresses.
+
+    The answer to a report has an ``epoch`` only if the log has the secrets. ``authorities`` then has the fingerprints of all."""
 
     error: str = ""
     is_final: bool = False
@@ -61,6 +66,8 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     gossip_keys: tuple[bytes, ...] = ()
     heritage: Heritage | None = None
     servers: tuple[str, ...] = ()
+    epoch: int = 0
+    authorities: tuple[bytes, ...] = ()
 
 
 async def ask(address: str, context: ssl.SSLContext, name: str, request: Request) -> Answer:

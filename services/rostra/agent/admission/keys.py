@@ -1,29 +1,81 @@
-"""Writes and reads the keys and certificates of a node. Each file is replaced atomically, and the node's key never changes. So the files
-fit together at every moment."""
+"""Writes and reads the keys and certificates of a node. Each file is replaced atomically, and the node's key never changes. A server has
+all secrets in one file, from which it mends the others at its start."""
 
 from __future__ import annotations
 
+import ipaddress
+import re
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Final
 
+import msgspec
+from msgspec.structs import replace
+
 from rostra.agent.config import Settings
-from rostra.agent.tls.authority import KeyPair, certify, fingerprint, make_authority, make_key, public_part, read_public_key
+from rostra.agent.tls.authority import (
+    KeyPair,
+    bridge,
+    certify,
+    fingerprint,
+    has_same_terms,
+    make_authority,
+    make_key,
+    public_part,
+    read_public_key,
+)
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durable import make_folder, replace_file
-from rostra.common.model.admission import Heritage, short_fingerprint
+from rostra.common.model.admission import NODE_URI, Heritage, short_fingerprint
 from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
 AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
-"""The authority is never renewed, so it must also be valid if the clock was ahead when it was made."""
+"""The authority must also be valid if the clock was ahead when it was made."""
+MAX_FORMER: Final = 6
+"""So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
+LOOK_S: Final = 0.5
+"""Each process of a node looks for new files this often."""
 
 
 def new_authority() -> KeyPair:
     return make_authority(utc_now(), AUTHORITY_DAYS, since=AUTHORITY_BEGINS)
+
+
+def with_new_authority(secrets: Heritage) -> Heritage:
+    """The first step of a change. The old key signs the bridge, and is not kept."""
+    new = new_authority()
+    return replace(
+        secrets,
+        authority=new.certificate.decode(),
+        authority_key=new.key.decode(),
+        former_authorities=(secrets.authority, *secrets.former_authorities)[:MAX_FORMER],
+        bridges=(bridge(_signer(secrets), new.certificate).decode(), *secrets.bridges)[:MAX_FORMER],
+        trusts_former=True,
+    )
+
+
+def is_servers_name(name: str, names: CertificateNames) -> bool:
+    """Whether a certificate with this name could be taken for that of a server, of any datacenter."""
+    return bool(re.fullmatch(rf"(.*\.)?(server|\*)\.[^.]+\.{re.escape(names.server.split('.', 2)[2])}\.?", name.lower()))
+
+
+def certify_member(
+    secrets: Heritage, kind: str, names: CertificateNames, node: str, key: bytes, address: str, lifetime: timedelta
+) -> bytes:
+    """The certificate of an admitted ``server`` or ``client`` with this public key, and the bridges. It also serves for HTTPS."""
+    own = f"{node.lower()}.node.{names.server.split('.', 2)[2]}"
+    hosts = [names.server if kind == "server" else names.client, "localhost", *([] if is_servers_name(own, names) else [own])]
+    addresses = dict.fromkeys(("127.0.0.1", "::1"))
+    with suppress(ValueError):
+        addresses[str(ipaddress.ip_address(address.partition("%")[0]))] = None
+    leaf = certify(_signer(secrets), kind, read_public_key(key), utc_now(), lifetime, hosts, list(addresses), uri=NODE_URI + node.lower())
+    return leaf + "".join(secrets.bridges).encode()
 
 
 class NodeKeys:
@@ -44,7 +96,7 @@ class NodeKeys:
             raise RostraError(f"{self.folder.key} holds no private key in PEM") from None
 
     def authority(self) -> KeyPair:
-        """Only a server has the key."""
+        """That of a server with ``auto_encrypt``."""
         return KeyPair(self.folder.authority.read_bytes(), self.folder.authority_key.read_bytes())
 
     def keep_authority(self, authority: KeyPair) -> None:
@@ -59,10 +111,29 @@ class NodeKeys:
         except (FileNotFoundError, ValueError):
             return ""
 
-    def certify_server(self, names: CertificateNames) -> None:
-        """Issues this server's own certificate. It needs no other server, so a cluster can start after all certificates have ended."""
-        key = read_public_key(self.public_key())
-        replace_file(self.folder.certificate, certify(self.authority(), "server", key, utc_now(), self.lifetime, [names.server]))
+    def keep_heritage(self, secrets: Heritage, names: CertificateNames, address: str = "") -> None:
+        """Stores the secrets of a server, and what follows from them. The gossip keys in use are those of ``keep_gossip_keys``."""
+        make_folder(self.folder.path)
+        _keep(self.folder.secrets, msgspec.json.encode(secrets))
+        self.certify_server(names, address, is_due=False)
+
+    def certify_server(self, names: CertificateNames, address: str = "", *, is_due: bool = True) -> bool:
+        """Issues this server's own certificate if it ``is_due``, or has other names or another authority. Returns whether it did. It needs
+        no other server, so a cluster can start after all certificates have ended."""
+        secrets, file = self._stored(), self.folder.certificate
+        _keep(self.folder.authority_key, secrets.authority_key.encode())
+        _keep(self.folder.authority, "".join(secrets.trusted).encode())
+        chain = certify_member(secrets, "server", names, self._settings.identity.node_name, self.public_key(), address, self.lifetime)
+        if not is_due and file.exists() and has_same_terms(file.read_bytes(), chain):
+            return False
+        replace_file(file, chain)
+        return True
+
+    def keep_answer(self, certificate: str, authorities: str) -> None:
+        """Stores what an admitted client trusts, and its new certificate unless that is empty."""
+        _keep(self.folder.authority, authorities.encode())
+        if certificate:
+            replace_file(self.folder.certificate, certificate.encode())
 
     def keep_certificate(self, certificate: str, authority: str) -> None:
         """Stores a client's certificate, and the authority that has issued it."""
@@ -87,7 +158,25 @@ class NodeKeys:
     def heritage(self) -> Heritage:
         """Raises ``RostraError`` instead of ``OSError``: a backup without it could not bring the clients back."""
         try:
-            authority = self.authority()
+            return replace(self._stored(), gossip_keys=self.gossip_keys())
         except OSError as error:
             raise RostraError(f"{error.filename}: {error.strerror}") from None
-        return Heritage(authority.certificate.decode(), authority.key.decode(), self.gossip_keys(), self._settings.dns.domain)
+
+    def _stored(self) -> Heritage:
+        """A server that version 0.3 has admitted has only the files of the authority at first."""
+        try:
+            return msgspec.json.decode(self.folder.secrets.read_bytes(), type=Heritage)
+        except FileNotFoundError:
+            authority = self.authority()
+            return Heritage(authority.certificate.decode(), authority.key.decode(), (), self._settings.dns.domain)
+        except msgspec.DecodeError:
+            raise RostraError(f"{self.folder.secrets} is damaged: copy it from another server") from None
+
+
+def _signer(secrets: Heritage) -> KeyPair:
+    return KeyPair(secrets.authority.encode(), secrets.authority_key.encode())
+
+
+def _keep(file: Path, content: bytes) -> None:
+    if not file.exists() or file.read_bytes() != content:
+        replace_file(file, content)

@@ -4,20 +4,22 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
 from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Admit, Answer, Renew, Request, ShowAuthority
-from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.admission.keys import NodeKeys, certify_member, is_servers_name
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
+from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
+from rostra.common.model.admission import Heritage, fingerprint_of
 from rostra.common.rpc.caller import CLIENT
 from rostra.common.rpc.failed_logins import FailureLimit
-from rostra.errors import BadRequest, Conflict, PermissionDenied, RostraError
+from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
 
 if TYPE_CHECKING:
     from rostra.catalog.role import CatalogRole
@@ -39,8 +41,6 @@ class Office:
         self._catalog = catalog
         self._keys = keys
         self._names = names
-        self._servers_name = re.compile(rf"(.*\.)?(server|\*)\.[^.]+\.{re.escape(names.server.split('.', 2)[2])}\.?")
-        """Of any datacenter."""
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S, "too many refused requests from this address")
 
     async def answer(self, request: Request, host: str) -> Answer:
@@ -49,9 +49,9 @@ class Office:
         CLIENT.set(host)
         try:
             if isinstance(request, ShowAuthority):
-                return Answer(authority=self._keys.folder.authority.read_text())
+                return Answer(authority=self._authorities())
             async with self._failures.attempt(host, request):
-                answer = await (self._admit(request, host) if isinstance(request, Admit) else self._renew(request))
+                answer = await (self._admit(request, host) if isinstance(request, Admit) else self._renew(request, host))
         except (BadRequest, Conflict, PermissionDenied) as error:
             _REQUESTS.labels(kind, "refused").inc()
             return Answer(error=str(error), is_final=True)
@@ -62,29 +62,58 @@ class Office:
         return answer
 
     async def _admit(self, request: Admit, host: str) -> Answer:
-        admissions = self._catalog.admissions
-        if admissions is None:
+        admissions, reports = self._catalog.admissions, self._catalog.reports
+        if admissions is None or reports is None:
             raise PermissionDenied("this cluster has no invitations")
         key = key_digest(read_public_key(request.key.encode()))  # a bad key must not use the invitation
         terms = await admissions.admit(request.invitation, request.expires_s, request.node, request.token, key=key, host=host)
         log.info("admitted a node", extra={"node": request.node, "as": "server" if terms.for_servers else "client", "from": host})
-        servers = tuple(host_port(server.address, server.port) for server in admissions.servers())
         if terms.for_servers:
-            return Answer(heritage=self._keys.heritage(), servers=servers)
-        authority, certificate = self._sign(request.key)
-        return Answer(authority=authority, certificate=certificate, gossip_keys=self._keys.gossip_keys(), servers=servers)
+            return Answer(heritage=reports.secrets(), servers=self._servers())
+        return self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host))
 
-    async def _renew(self, request: Renew) -> Answer:
+    async def _renew(self, request: Renew, host: str) -> Answer:
+        if (reports := self._catalog.reports) is None:
+            return await self._auto_encrypt(request)
+        key = key_digest(read_public_key(request.key.encode()))
+        report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
+        is_server, secrets = await reports.take(request.node, request.token, report)
+        if secrets is not None and is_server:
+            answer = Answer(heritage=secrets, servers=self._servers())
+        else:
+            answer = self._for_client(secrets or reports.secrets(), request, reports.own_address(request.node, request.advertised, host))
+        if secrets is None:
+            return answer
+        return replace(
+            answer, epoch=secrets.epoch, authorities=tuple(map(fingerprint_of, (secrets.authority, *secrets.former_authorities)))
+        )
+
+    def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str) -> Answer:
+        chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, self._keys.lifetime)
+        trusted = "".join(secrets.trusted)
+        return Answer(authority=trusted, certificate=chain.decode(), gossip_keys=secrets.gossip_keys, servers=self._servers())
+
+    def _servers(self) -> tuple[str, ...]:
+        """A certificate is renewed also while gossip does not answer."""
+        assert self._catalog.admissions is not None
+        try:
+            return tuple(host_port(server.address, server.port) for server in self._catalog.admissions.servers())
+        except NotReady:
+            return ()
+
+    def _authorities(self) -> str:
+        """From the files, because the certificate of this port follows them."""
+        if self._catalog.reports is None:
+            return self._keys.folder.authority.read_text()
+        secrets = self._keys.heritage()
+        return "".join((secrets.authority, *secrets.former_authorities))
+
+    async def _auto_encrypt(self, request: Renew) -> Answer:
         await self._catalog.check_renewal(request.node, request.token)
         for name in request.names:
-            if not _HOST_NAME.fullmatch(name.lower()) or self._servers_name.fullmatch(name.lower()):
+            if not _HOST_NAME.fullmatch(name.lower()) or is_servers_name(name, self._names):
                 raise BadRequest(f"auto_encrypt.dns_san: {name[:255]!r} is no host name, or could be taken for a server's", field="dns_san")
-        authority, certificate = self._sign(request.key, request.names, request.addresses)
-        return Answer(authority=authority, certificate=certificate)
-
-    def _sign(self, key: str, names: Sequence[str] = (), addresses: Sequence[str] = ()) -> tuple[str, str]:
-        """Returns the authority, and a client's certificate."""
-        authority, public = self._keys.authority(), read_public_key(key.encode())
-        names, addresses = [self._names.client, "localhost", *names], ["127.0.0.1", "::1", *addresses]
+        authority, public = self._keys.authority(), read_public_key(request.key.encode())
+        names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]
         signed = certify(authority, "client", public, utc_now(), self._keys.lifetime, names, addresses)
-        return authority.certificate.decode(), signed.decode()
+        return Answer(authority=authority.certificate.decode(), certificate=signed.decode())

@@ -1,19 +1,22 @@
-"""Keeps the certificate of a running node valid. The process with gossip writes the files, and every process follows them."""
+"""Keeps the certificate of a running node valid. The process with gossip writes the files, and every process follows them.
+
+A server signs its own certificate. An admitted client gets it by ``reporter``, and one with ``auto_encrypt`` asks for it here.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import random
-import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec.structs import replace
-from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority, ask
-from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.admission.keys import LOOK_S, NodeKeys
+from rostra.agent.admission.report_times import LONGEST_PAUSE_S
+from rostra.agent.admission.reporter import Failures, Reporter, note_renewal
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.tls.authority import first_certificate
@@ -28,20 +31,12 @@ from rostra.common.model.admission import Issuer, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_server
-from rostra.common.role_clients.gossip import GossipClient, Members
-from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members
+from rostra.errors import RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")
 
-LOOK_S: Final = 0.5
-LONGEST_PAUSE_S: Final = 15.0
-"""The pause after a failure doubles up to this. It ends when a server comes or goes."""
-WARN_AGAIN_S: Final = 600.0
-PATIENCE_S: Final = 10.0
-"""A failure is logged after this time, because servers are unknown at the start and busy during an election."""
 MAX_SERVERS: Final = 7
-
-_RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node to renew its certificate", ["outcome"])
 
 
 class Renewal:
@@ -75,7 +70,12 @@ class Renewal:
         self._issued_by = self._keys.authority_name()
         self._trusted = {self._issued_by}
         """With ``auto_encrypt``, the authorities that this server has stored since its start."""
-        self._warn_at: float | None = None
+        self._failures = Failures()
+        self._members: set[str] = set()
+        is_admitted = settings.admission.is_on
+        self._reporter = Reporter(settings, identity, self._own, gossip, self._follow_files) if gossip and is_admitted else None
+        self._has_checked = False
+        """Whether this server has compared its certificate with its secrets and its address."""
 
     async def start(self) -> None:
         """A server renews before its ports open."""
@@ -87,8 +87,12 @@ class Renewal:
             if self._gossip is not None:
                 tasks.create_task(self._follow_servers(self._gossip), name="renewal: servers")
                 tasks.create_task(self._keep_valid(), name="renewal: certificate")
+            if self._reporter is not None:
+                tasks.create_task(self._reporter.run(), name="renewal: reports")
             while True:
                 self._follow_files()
+                if self._reporter is not None:
+                    self._reporter.look(self._servers.values(), len(self._members))
                 await asyncio.sleep(LOOK_S)
 
     async def stop(self) -> None:
@@ -98,7 +102,7 @@ class Renewal:
         return {}
 
     def _follow_files(self) -> None:
-        stamps = stamps_of([self._keys.folder.certificate, self._keys.folder.client_authorities])
+        stamps = stamps_of([self._keys.folder.certificate, self._keys.folder.authority, self._keys.folder.client_authorities])
         if stamps != self._stamps:
             self._stamps = stamps
             try:
@@ -111,6 +115,7 @@ class Renewal:
         while True:
             try:
                 async for event in gossip.watch_members():
+                    self._count(event)
                     if isinstance(event, Members):
                         self._servers = {each.name: each for each in event.members if is_server(each.tags, datacenter)}
                     elif not isinstance(event, MemberChange):
@@ -125,7 +130,14 @@ class Renewal:
                 pass  # gossip runs in this process, so it starts or stops
             await asyncio.sleep(LOOK_S)
 
+    def _count(self, event: MemberEvent) -> None:
+        if isinstance(event, Members):
+            self._members = {each.name for each in event.members}
+        elif isinstance(event, MemberChange):
+            (self._members.add if event.member.status is MemberStatus.ALIVE else self._members.discard)(event.member.name)
+
     async def _keep_valid(self) -> None:
+        """The pause after a failure doubles. It ends when a server comes or goes."""
         pause_s = LOOK_S
         while True:
             self._servers_changed.clear()
@@ -140,31 +152,32 @@ class Renewal:
     async def _attempt(self) -> bool:
         """Does what is due. Returns whether nothing is left to do."""
         try:
-            if self._own.settings.renews_itself and self._is_due():
+            if self._reporter is not None:
+                await self._keep_files(self._reporter)
+            elif self._own.settings.renews_itself and self._is_due():
                 await self._renew()
             if self._own.settings.client_authorities:
                 await self._trust_other_servers()
-            if self._settings.admission.is_on and not self._is_stored:
-                self._is_stored = True
-                await asyncio.to_thread(self._store_servers, tuple(self._servers.values()))
         except (RostraError, OSError) as error:
             self._is_stored = False
-            self._report(error)
+            self._failures.note(error)
             return False
-        self._warn_at = None
+        self._failures.end()
         return True
 
-    def _report(self, error: Exception) -> None:
-        _RENEWALS.labels("failed").inc()
-        now = time.monotonic()
-        if self._warn_at is None:
-            self._warn_at = now + PATIENCE_S
-        if now >= self._warn_at:
-            self._warn_at = now + WARN_AGAIN_S
-            fields: dict[str, object] = {"reason": error}
-            if isinstance(error, PermissionDenied) and self._settings.admission.is_on:
-                fields["advice"] = f"stop the agent, remove {self._keys.folder.path}, and start it with a new invitation"
-            log.warning("the certificates of this node cannot be renewed", extra=fields)
+    async def _keep_files(self, reporter: Reporter) -> None:
+        """Does what an admitted node needs no server for."""
+        async with reporter.files:
+            is_due = self._identity.server and self._lifetime.is_due(utc_now())
+            if is_due or (self._identity.server and not self._has_checked):
+                is_new = await asyncio.to_thread(self._keys.certify_server, self._names, self._identity.address, is_due=is_due)
+                self._has_checked = reporter.times.is_owed = True
+                self._follow_files()
+                if is_new:
+                    note_renewal(self._own)
+            if not self._is_stored:
+                self._is_stored = True
+                await asyncio.to_thread(self._store_servers, tuple(self._servers.values()))
 
     @property
     def _lifetime(self) -> Lifetime:
@@ -176,23 +189,17 @@ class Renewal:
     def _is_due(self) -> bool:
         """With ``auto_encrypt``, a new server trusts only the authorities of living ones."""
         living = {issuer.authority for issuer in self._issuers()}
-        is_orphan = not self._settings.admission.is_on and (not self._issued_by or (bool(living) and self._issued_by not in living))
+        is_orphan = not self._issued_by or (bool(living) and self._issued_by not in living)
         return is_orphan or self._lifetime.is_due(utc_now())
 
     async def _renew(self) -> None:
-        if self._identity.server:
-            await asyncio.to_thread(self._keys.certify_server, self._names)
-        else:
-            admission = self._settings.admission
-            request = Renew(self._identity.name, self._keys.public_key().decode(), self._token(), admission.dns_san, admission.ip_san)
-            answer = await self._ask_any(request)
-            await asyncio.to_thread(self._keys.keep_certificate, answer.certificate, answer.authority)
-            self._issued_by = self._keys.authority_name()
+        admission = self._settings.admission
+        request = Renew(self._identity.name, self._keys.public_key().decode(), self._token(), admission.dns_san, admission.ip_san)
+        answer = await self._ask_any(request)
+        await asyncio.to_thread(self._keys.keep_certificate, answer.certificate, answer.authority)
+        self._issued_by = self._keys.authority_name()
         self._follow_files()
-        if self._lifetime.is_due(utc_now()):
-            raise RostraError("the new certificate is due already: the clock of this machine differs from that of the servers")
-        _RENEWALS.labels("renewed").inc()
-        log.info("renewed the certificate", extra={"until": f"{self._lifetime.ends:%Y-%m-%d %H:%M:%S} UTC"})
+        note_renewal(self._own)
 
     async def _ask_any(self, request: Request) -> Answer:
         issuers = self._issuers()

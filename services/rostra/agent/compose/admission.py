@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.admission.port import AdmissionPort
 from rostra.agent.admission.renewal import Renewal
@@ -17,6 +17,7 @@ from rostra.agent.tls.contexts import server_context
 
 if TYPE_CHECKING:
     from rostra.catalog.admission.admissions import AdmissionSettings
+    from rostra.catalog.admission.secrets import SecretsSettings
     from rostra.catalog.role import CatalogRole
 
 
@@ -34,6 +35,13 @@ def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
     tls = server_context(own, protocols=(), ask_clients=False)
     host = host_for_agents(settings.addresses.bind, settings, assembly.identity)
     assembly.parts.append(AdmissionPort(host, settings.ports.admission, tls, office.answer))
+
+
+def secrets_settings(settings: Settings) -> SecretsSettings:
+    """For the catalog of an admitted server."""
+    from rostra.catalog.admission.secrets import SecretsSettings
+
+    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:

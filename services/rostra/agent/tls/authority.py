@@ -141,6 +141,28 @@ def certify(
     return builder.sign(issuer_key, SHA256()).public_bytes(Encoding.PEM)
 
 
+def bridge(old: KeyPair, new: bytes) -> bytes:
+    """Certifies the name and the key of the authority ``new`` with ``old`` (a cross-certificate, RFC 5280, section 3.2). Behind a
+    certificate of the new authority, it lets a peer verify that trusts only the old one."""
+    (issuer, issuer_key), subject = _load_authority(old), x509.load_pem_x509_certificate(new)
+    key, serial = subject.public_key(), x509.random_serial_number()
+    assert isinstance(key, ec.EllipticCurvePublicKey)
+    builder = _builder(
+        subject.not_valid_before_utc, subject.not_valid_after_utc, subject.subject, issuer.subject, key, serial, is_authority=True
+    )
+    builder = builder.add_extension(_key_identifier(issuer, issuer_key), critical=False)
+    return builder.sign(issuer_key, SHA256()).public_bytes(Encoding.PEM)
+
+
+def has_same_terms(chain: bytes, other: bytes) -> bool:
+    """Whether the first certificates of two chains in PEM have the same issuer, key and names, and the rest is equal."""
+    try:
+        (one, *rest), (two, *other_rest) = x509.load_pem_x509_certificates(chain), x509.load_pem_x509_certificates(other)
+    except ValueError:
+        return False
+    return (one.issuer, list(one.extensions), rest) == (two.issuer, list(two.extensions), other_rest)
+
+
 def _days(days: int) -> timedelta:
     if not 1 <= days <= DAYS_MAX:
         raise BadRequest(f"-days={days}: a certificate is valid for 1 to {DAYS_MAX} days", field="days")

@@ -2,5 +2,8 @@
 
 ``admissions``  makes invitations, and decides who joins
 ``reports``     records that a member has reported
-``secrets``     keeps the secrets of the cluster in the log
+``secrets``     keeps the secrets of the cluster in the log, and leads their changes
+``steps``       the steps of a change, and whom each waits for
+``older_clients``  gives the gossip keys to clients of version 0.3
+``servicer``    SecretsService
 """

@@ -2,27 +2,71 @@
 
 from __future__ import annotations
 
+import ipaddress
 import time
 
 from msgspec.structs import replace
 
+from rostra.catalog.cluster.admitted import is_admitted_server, membership_of
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
+from rostra.catalog.store.store import fold
 from rostra.common.model.access import Membership, NoteMember, digest
+from rostra.common.model.admission import Heritage
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied
 
 
-async def take_report(parts: CatalogParts, node: str, secret: str, report: Membership) -> Membership:
-    """Returns the new membership. ``report`` has what the node says of itself. Raises ``PermissionDenied`` unless the secret is that of
-    the admitted node with this name."""
-    await FreshReads(parts).wait(Consistency.DEFAULT)
-    access = parts.driver.state.store.access
-    token = access.member(node)
-    if token is None or digest(token.secret_id) != digest(secret):
-        raise PermissionDenied(f"{node} is no member of the cluster: it was removed, or its credential has ended")
-    old = token.membership or Membership()
-    new = replace(report, is_server=old.is_server, invitation_id=old.invitation_id, renewed_ns=time.time_ns())
-    if access.heritage is not None:
-        await parts.writes.write(NoteMember(token.accessor_id, token.create_index, new))
-    return new
+class Reports:
+    """For a server of a cluster that admits its nodes."""
+
+    def __init__(self, parts: CatalogParts, members: MemberTracker) -> None:
+        self._parts = parts
+        self._members = members
+
+    def secrets(self) -> Heritage:
+        """Those of the log, and until it has some, those in the files."""
+        heritage = self._parts.heritage()
+        assert heritage is not None
+        return heritage
+
+    async def take(self, node: str, secret: str, report: Membership) -> tuple[bool, Heritage | None]:
+        """Returns whether the node is a server, and the secrets of the log. ``report`` has what the node says of itself. Raises
+        ``PermissionDenied`` unless the secret is that of the admitted node with this name."""
+        await FreshReads(self._parts).wait(Consistency.DEFAULT)
+        store = self._parts.driver.state.store
+        # Read together, so that a node never gets secrets that were made after its removal.
+        token, heritage = store.access.member(node), store.access.heritage
+        if token is None or digest(token.secret_id) != digest(secret):
+            raise PermissionDenied(f"{node} is no member of the cluster: it was removed, or its credential has ended")
+        is_server = token.membership is not None and token.membership.is_server  # a server writes this itself, so it is never inferred
+        if heritage is not None:
+            new = replace(
+                report,
+                is_server=is_server,
+                invitation_id=membership_of(store, token).invitation_id,
+                renewed_ns=time.time_ns(),
+                epoch=report.epoch if report.fetches_keys else heritage.epoch,  # version 0.3 does not confirm what it gets
+            )
+            await self._parts.writes.write(NoteMember(token.accessor_id, token.create_index, new))
+        return is_server, heritage
+
+    def own_address(self, node: str, advertised: str, host: str) -> str:
+        """The address for a client's certificate: the advertised one if no other member has it, else the ``host`` that the request came
+        from. Never that of a server; empty if none is left."""
+        store = self._parts.driver.state.store
+        advertised, host = _as_in_gossip(advertised), _as_in_gossip(host)
+        for address in filter(None, (advertised, host)) if self._members.is_current else ():
+            others = [each.name for each in self._members.members.values() if each.address == address and fold(each.name) != fold(node)]
+            if not others or (address == host and not any(is_admitted_server(store, name) for name in others)):
+                return address
+        return ""
+
+
+def _as_in_gossip(address: str) -> str:
+    """The shortest form, without a zone; empty for anything but an IP address."""
+    try:
+        return str(ipaddress.ip_address(address.partition("%")[0]))
+    except ValueError:
+        return ""

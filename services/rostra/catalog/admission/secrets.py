@@ -1,42 +1,185 @@
-"""Keeps the secrets of the cluster in the log. The files of each node follow them."""
+"""Keeps the secrets of the cluster in the log, and leads their changes. The files of each node follow them."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from msgspec import Struct
 from msgspec.structs import replace
+from prometheus_client import Gauge
 
+from rostra.catalog.admission.older_clients import give_keys
+from rostra.catalog.admission.steps import followers_of, gossip_step, next_step
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.model.access import SetSecrets
-from rostra.common.model.admission import Heritage
+from rostra.common.model.admission import EPOCH_TAG, Heritage, is_before_reports
 from rostra.common.model.consistency import Consistency
-from rostra.errors import RostraError
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.servers import is_server
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.role_clients.consensus import ConsensusClient
+from rostra.common.role_clients.gossip import LAN, GossipClient
+from rostra.common.role_clients.secrets import Follower
+from rostra.common.telemetry import troubles
+from rostra.errors import NotReady, RostraError, Unsupported
 
 log = logging.getLogger("rostra.catalog")
 
-TRY_AGAIN_S: Final = 0.25
+LOOK_S: Final = 0.25
+"""While something is left to do. It grows by this for each thousand members."""
+REFUSED_S: Final = 5.0
+"""The pause after the log has refused the first secrets, because a server that gossip does not show is too old."""
+STUCK_S: Final = 120.0
+"""A step that takes longer is a trouble. 5,000 clients spread their reports over 50 s."""
+STUCK: Final = "change_waits"
+
+_EPOCH: Final = Gauge("rostra_secrets_epoch", "The epoch of the gossip keys and the authority in the log; 0: it has none")
+_WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the nodes that do not have the present secrets yet")
+
+
+class SecretsSettings(Struct, frozen=True):
+    """``with_new_authority`` takes the first step of a change of the authority."""
+
+    with_new_authority: Callable[[Heritage], Heritage]
+    certificate_lifetime_s: float
 
 
 class SecretsKeeper:
-    """``on_disk`` returns the secrets in the files of this server."""
+    """Runs on every server. At rest it only waits for a change of the log or of the leader."""
 
-    def __init__(self, parts: CatalogParts, on_disk: Callable[[], Heritage]) -> None:
+    def __init__(
+        self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, gossip: GossipClient, settings: SecretsSettings
+    ) -> None:
+        self.settings = settings
         self._parts = parts
-        self._on_disk = on_disk
+        self._members = members
+        self._consensus = consensus
+        self._gossip = gossip
+        self._changed = asyncio.Event()
+        self._announced = 0
+        self._finished = 0
+        """The epoch that all followers have, if no change is under way."""
+        self._served: tuple[tuple[bytes, ...], set[str]] = ((), set())
+        """Gossip keys, and the clients of version 0.3 that have them."""
+        self._step_since = (0, 0.0)
+
+    @property
+    def present(self) -> Heritage | None:
+        return self._parts.driver.state.store.access.heritage
+
+    def why_none(self) -> str:
+        """Why the log has no secrets."""
+        if older := self._older_servers():
+            return f"the secrets can be changed when all servers have version 0.4: upgrade {', '.join(older)}"
+        return "the leader has not stored the secrets yet: that needs all servers to run, with version 0.4"
+
+    async def followers(self) -> list[Follower]:
+        """Only if there are secrets. They describe the state at the return."""
+        voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
+        if not self._members.is_current or (secrets := self.present) is None:
+            raise NotReady("the leader cannot reach its gossip")
+        served = self._served[1] if self._served[0] == secrets.gossip_keys else ()
+        renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
+        return followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
+
+    async def write(self, secrets: Heritage) -> int:
+        """Stores the secrets that follow those of their epoch. Returns the log index. Raises ``Conflict`` if others were quicker."""
+        index = await self._parts.writes.write(SetSecrets(replace(secrets, epoch=secrets.epoch + 1)))
+        steps = {"gossip_step": gossip_step(secrets), "authority_step": int(secrets.trusts_former)}
+        log.info("stored the secrets of the cluster", extra={"epoch": secrets.epoch + 1, **steps})
+        return index
 
     async def run(self) -> None:
-        """The leader brings its files into the log, which is refused until all servers have version 0.4."""
-        parts = self._parts
-        while parts.driver.state.store.access.heritage is None:
-            if (leadership := parts.leadership.current).is_leader:
-                try:
-                    await parts.reads.wait_until_fresh(Consistency.DEFAULT)
-                    if parts.driver.state.store.access.heritage is None:
-                        first = self._on_disk()
-                        await parts.writes.write(SetSecrets(replace(first, epoch=first.epoch + 1)), only_in_term=leadership.term)
-                except RostraError as error:
-                    log.debug("the secrets cannot be stored yet", extra={"reason": error})
-            await asyncio.sleep(TRY_AGAIN_S)
+        """Runs until cancelled."""
+        forget = self._parts.leadership.listen(self._changed.set)
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._follow_log(), name="catalog: changes of the secrets")
+                await self._work()
+        finally:
+            forget()
+            troubles.clear(STUCK)
+
+    async def _follow_log(self) -> None:
+        while True:
+            await self._parts.driver.publications.changed((ACCESS_TOPIC,))
+            self._changed.set()
+
+    async def _work(self) -> None:
+        while True:
+            self._changed.clear()
+            pause_s = LOOK_S * (1 + len(self._members.members) // 1000)
+            try:
+                if await self._do_what_is_due():
+                    await self._changed.wait()
+                    continue
+            except RostraError as error:
+                log.debug("the secrets cannot be kept yet", extra={"reason": error})
+                pause_s = REFUSED_S if isinstance(error, Unsupported) else pause_s
+            await asyncio.sleep(pause_s)
+
+    async def _do_what_is_due(self) -> bool:
+        """Returns whether nothing is left to do."""
+        secrets, is_leader = self.present, self._parts.leadership.current.is_leader
+        if secrets is None:
+            if is_leader:
+                await self._store_first()
+            return not is_leader
+        _EPOCH.set(secrets.epoch)
+        if not is_leader:
+            self._finished, self._step_since = 0, (0, 0.0)
+            self._show_waiting(secrets.epoch, ())
+        leads = is_leader and secrets.epoch != self._finished
+        if secrets.epoch != self._announced or (leads and not self._has_tag(secrets.epoch)):  # gossip loses the tag when it restarts
+            await self._gossip.set_tags({EPOCH_TAG: str(secrets.epoch)}, (), LAN)
+            self._announced = secrets.epoch
+        if leads:
+            await self._lead()
+        return not leads
+
+    def _has_tag(self, epoch: int) -> bool:
+        own = self._members.members.get(self._parts.identity.name)
+        return own is not None and own.tags.get(EPOCH_TAG) == str(epoch)
+
+    def _older_servers(self) -> list[str]:
+        servers = (each for each in self._members.members.values() if is_server(each.tags, self._parts.identity.datacenter))
+        return sorted(each.name for each in servers if each.status is not MemberStatus.LEFT and is_before_reports(each.tags))
+
+    async def _store_first(self) -> None:
+        """Brings the files of the leader into the log. Until then, keys are changed by gossip. So the leader must be in gossip with the
+        other servers, or it may have missed a change."""
+        alive = {each.name for each in self._members.members.values() if each.status is MemberStatus.ALIVE}
+        if not self._members.is_current or alive.intersection(self._older_servers()):
+            return
+        voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
+        if 2 * len(alive.intersection(voters)) > len(voters) and not set(voters).intersection(self._older_servers()):
+            await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
+            if self.present is None and (on_disk := self._parts.heritage()) is not None:
+                await self.write(on_disk)
+
+    async def _lead(self) -> None:
+        followers, secrets = await self.followers(), self.present
+        assert secrets is not None
+        waiting = [each.name for each in followers if not (each.has_keys and each.has_authority)]
+        self._show_waiting(secrets.epoch, waiting)
+        if (following := next_step(secrets, followers)) != secrets:
+            await self.write(following)
+        elif not waiting:
+            self._finished = secrets.epoch
+        elif older := [each.name for each in followers if each.is_older and not each.has_keys]:
+            served = self._served[1] if self._served[0] == secrets.gossip_keys else set()
+            self._served = secrets.gossip_keys, served | await give_keys(self._gossip, older, secrets.gossip_keys)
+
+    def _show_waiting(self, epoch: int, waiting: Sequence[str]) -> None:
+        _WAITING.set(len(waiting))
+        if self._step_since[0] != epoch:
+            self._step_since = epoch, time.monotonic()
+        if waiting and epoch > 1 and time.monotonic() - self._step_since[1] > STUCK_S:
+            troubles.report(STUCK, f"Nodes that have not followed: {len(waiting):,}, such as {waiting[0]}.")
+        else:
+            troubles.clear(STUCK)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import uuid
+from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -12,6 +15,8 @@ from rostra.common.model.members import Member
 
 ADMISSION_TAG: Final = "admit"
 """The gossip tag of a server that issues certificates: ``PORT:AUTHORITY``."""
+EPOCH_TAG: Final = "epoch"
+"""The gossip tag of a server with the epoch of the secrets in its log."""
 NODE_URI: Final = "rostra:node:"
 """With the node's name in lower case, an alternative name in its certificate. Servers before version 0.4 leave it out."""
 
@@ -46,6 +51,22 @@ class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
 
     def __repr__(self) -> str:
         return "Heritage()"
+
+
+def fingerprint_of(authority: str) -> bytes:
+    """The SHA-256 of one certificate in PEM, as in an invitation."""
+    return hashlib.sha256(base64.b64decode(authority.split("-----")[2])).digest()
+
+
+def epoch_of(server: Member) -> int:
+    """What its tag says; 0 if nothing. It proves nothing."""
+    text = server.tags.get(EPOCH_TAG, "")
+    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 20 else 0
+
+
+def is_before_reports(tags: Mapping[str, str]) -> bool:
+    """Whether the agent has a version with admission that neither fetches gossip keys nor has the secrets in its log."""
+    return tags.get("build", "").startswith("0.3.")
 
 
 def short_fingerprint(fingerprint: bytes) -> str:

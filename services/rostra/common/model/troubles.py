@@ -47,6 +47,18 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The gossip pool has servers of two clusters.",
         "Stop the server that does not belong here. To let it join, empty its data folder and start it without -bootstrap.",
     ),
+    "no_member": Kind(
+        "identity",
+        True,
+        "The servers refuse this node: it was removed, or its credential has ended.",
+        "If it belongs here, stop the agent, remove the folder admission in its data folder, and start it with a new invitation.",
+    ),
+    "change_waits": Kind(
+        "progress",
+        False,
+        "A change of the gossip key or of the authority does not finish, so the old secret may still be valid.",
+        "Run rostra rotate status. It names the nodes that the change waits for.",
+    ),
     "address_lost": Kind(
         "network",
         True,

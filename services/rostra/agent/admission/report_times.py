@@ -1,0 +1,61 @@
+"""When an admitted node reports (docs/design/admission.md#members). Pure."""
+
+from __future__ import annotations
+
+import random
+from typing import Final
+
+SHORTEST_PAUSE_S: Final = 0.5
+LONGEST_PAUSE_S: Final = 15.0
+LONGEST_DOUBT_S: Final = 60.0
+REPORTS_PER_S: Final = 100
+"""What one admission port takes. Clients spread their reports so that all together stay near it."""
+
+
+class ReportTimes:
+    """Times are in seconds of a monotonic clock. ``members`` is the size of the cluster; 0 for a server, which need not give way."""
+
+    def __init__(self, rng: random.Random) -> None:
+        self.members = 0
+        self.is_owed = True
+        """A report is due until one succeeds: at the start, and to confirm new secrets."""
+        self._rng = rng
+        self._not_before = 0.0
+        self._pause_s = SHORTEST_PAUSE_S
+        self._news_at: float | None = None
+        self._doubt_s = 0.0
+        """Tags can be forged. Each report that a tag has caused in vain doubles the wait before the next."""
+
+    def is_due(self, now: float, *, has_need: bool, has_news: bool) -> bool:
+        """``has_need``: the certificate is due, or no server is in sight. ``has_news``: a tag shows a later epoch."""
+        if not has_news:
+            self._news_at = None
+        elif self._news_at is None:
+            self._news_at = now + self._doubt_s + self._spread_s()
+        if not (self.is_owed or has_need):
+            self._pause_s = SHORTEST_PAUSE_S
+        return now >= self._not_before and (self.is_owed or has_need or (self._news_at is not None and now >= self._news_at))
+
+    def answered(self, now: float, *, has_learned: bool) -> None:
+        """``has_learned``: the answer had another epoch, which the node now confirms."""
+        if has_learned:
+            self._doubt_s, self._pause_s, self._not_before = 0.0, SHORTEST_PAUSE_S, now
+        else:
+            if self._news_at is not None and not self.is_owed:
+                self._doubt_s = min(2 * self._doubt_s + 1, LONGEST_DOUBT_S)
+            self._pause(now)
+        self.is_owed, self._news_at = has_learned, None
+
+    def failed(self, now: float) -> None:
+        self._pause(now)
+
+    def server_came(self, now: float) -> None:
+        """Shortens the pause after a failure."""
+        self._not_before = min(self._not_before, now + SHORTEST_PAUSE_S + self._spread_s())
+
+    def _pause(self, now: float) -> None:
+        self._not_before = now + self._pause_s * self._rng.uniform(0.5, 1.0)
+        self._pause_s = min(2 * self._pause_s, max(LONGEST_PAUSE_S, 2 * self.members / REPORTS_PER_S))
+
+    def _spread_s(self) -> float:
+        return self._rng.uniform(0, self.members / REPORTS_PER_S)

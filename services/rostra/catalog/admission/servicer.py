@@ -1,0 +1,129 @@
+"""SecretsService: judges the caller, and takes the steps that an operator asks for. Converts between proto and domain types."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+from typing import Any, Final
+
+from msgspec.structs import asdict
+
+from rostra.catalog.admission.secrets import LOOK_S, SecretsKeeper
+from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.audit import Change
+from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import timeout_s
+from rostra.catalog.serving.servicer import Servicer
+from rostra.common.access.caller import Caller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.admission import Heritage
+from rostra.common.model.consistency import Consistency
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.gossip import KeyAction
+from rostra.common.role_clients.secrets import FOLLOW_S
+from rostra.common.rpc.caller import CLIENT, client_addresses
+from rostra.errors import BadRequest, Conflict
+from rostra.v1 import common_pb2, secrets_pb2
+from rostra.v1.secrets_pb2_grpc import SecretsServiceServicer, SecretsServiceStub
+
+GOSSIP_KEY_BYTES: Final = 32
+NOT_ADMITTING: Final = "this cluster does not keep its secrets: it did not begin with rostra init or -init"
+
+
+class SecretsServicer(Servicer, SecretsServiceServicer):
+    """``keeper`` is None unless the cluster admits its nodes. If there are secrets, a follower passes each call to the leader, once."""
+
+    def __init__(self, parts: CatalogParts, keeper: SecretsKeeper | None) -> None:
+        super().__init__(parts)
+        self._keeper = keeper
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def GetSecrets(self, request: secrets_pb2.GetSecretsRequest, context: Any) -> Any:
+        caller = await self._fresh_caller(request.header)
+        if self._is_for_leader():
+            return await self._at_leader("GetSecrets", request, context)
+        caller.require(Resource.KEYRING, Level.READ)
+        return secrets_pb2.GetSecretsResponse(status=await self._status(caller))
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def BeginSecretChange(self, request: secrets_pb2.BeginSecretChangeRequest, context: Any) -> Any:
+        is_authority = request.kind == secrets_pb2.SECRET_KIND_AUTHORITY
+        if not is_authority and request.kind != secrets_pb2.SECRET_KIND_GOSSIP_KEY:
+            raise BadRequest("kind: expected the gossip key or the authority", field="kind")
+        caller = await self._fresh_caller(request.header)
+        if self._is_for_leader():
+            return await self._at_leader("BeginSecretChange", request, context)
+        with self._audit.record(Change("rotate", "authority" if is_authority else "gossip key"), request.header.request_id) as recording:
+            caller.require(Resource.ACL if is_authority else Resource.KEYRING, Level.WRITE)
+            while True:
+                keeper, old = self._secrets()
+                if not is_authority:
+                    new = with_new_key(old, os.urandom(GOSSIP_KEY_BYTES))
+                else:
+                    new = old if old.trusts_former else keeper.settings.with_new_authority(old)
+                with contextlib.suppress(Conflict):  # the leader has just taken a step
+                    recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
+                    break
+        return secrets_pb2.BeginSecretChangeResponse(status=await self._status(caller))
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def ChangeGossipKey(self, request: secrets_pb2.ChangeGossipKeyRequest, context: Any) -> Any:
+        if request.action not in {each.value for each in KeyAction}:
+            raise BadRequest("action: expected install, use or remove", field="action")
+        action, caller = KeyAction(request.action), await self._fresh_caller(request.header)
+        if self._is_for_leader():
+            return await self._at_leader("ChangeGossipKey", request, context)
+        with self._audit.record(Change(action.name.lower(), "gossip key"), request.header.request_id) as recording:
+            caller.require(Resource.KEYRING, Level.WRITE)
+            followers = await self._secrets()[0].followers()
+            keeper, old = self._secrets()
+            new = with_single_step(old, action, request.key, followers)
+            recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(FOLLOW_S):
+                while not all(each.has_keys for each in await keeper.followers()):  # noqa: ASYNC110 (gossip and the log both decide)
+                    await asyncio.sleep(LOOK_S)
+        return secrets_pb2.ChangeGossipKeyResponse(status=await self._status(caller))
+
+    async def _fresh_caller(self, header: common_pb2.RequestHeader) -> Caller:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+        return await self._access.caller()
+
+    def _is_for_leader(self) -> bool:
+        """Without secrets, the leader may be too old to answer."""
+        return self._state.store.access.heritage is not None and not self._leader.is_here
+
+    async def _at_leader(self, method: str, request: Any, context: Any) -> Any:
+        stub = SecretsServiceStub(await self._leader.get())
+        before = CLIENT.set(client_addresses()[0])  # for the audit log of the leader
+        try:
+            return await answer_of(getattr(stub, method)(request, timeout=context.time_remaining()))
+        finally:
+            CLIENT.reset(before)
+
+    def _secrets(self) -> tuple[SecretsKeeper, Heritage]:
+        """Raises ``Conflict`` if the log has none."""
+        if self._keeper is None:
+            raise Conflict(NOT_ADMITTING)
+        if (secrets := self._keeper.present) is None:
+            raise Conflict(self._keeper.why_none())
+        return self._keeper, secrets
+
+    async def _status(self, caller: Caller) -> secrets_pb2.SecretsStatus:
+        try:
+            keeper, _ = self._secrets()
+        except Conflict as error:
+            return secrets_pb2.SecretsStatus(refusal=str(error))
+        followers = await keeper.followers()
+        _, secrets = self._secrets()
+        return secrets_pb2.SecretsStatus(
+            epoch=secrets.epoch,
+            gossip_keys=secrets.gossip_keys if caller.allows(Resource.KEYRING, Level.READ) else (),
+            gossip_step=gossip_step(secrets),
+            authority=secrets.authority,
+            authority_step=int(secrets.trusts_former),
+            followers=[secrets_pb2.SecretsFollower(**asdict(each)) for each in followers],
+        )

@@ -1,0 +1,99 @@
+"""The steps of a change of secrets, and whom each waits for (docs/design/admission.md#changing-a-secret). Pure.
+
+The functions keep the epoch. The caller raises it when it writes the result.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.access import Membership
+from rostra.common.model.admission import Heritage, is_before_reports
+from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.role_clients.gossip import KeyAction
+from rostra.common.role_clients.secrets import Follower
+from rostra.errors import BadRequest, Conflict
+
+KEY_SIZES: Final = (16, 24, 32)
+MAX_KEYS: Final = 16
+"""For single steps. A client of version 0.3 lists its keys in one packet."""
+
+
+def with_new_key(secrets: Heritage, key: bytes) -> Heritage:
+    """Begins a change of the gossip key. The key of a change under way is given up, at once if nobody encrypts with it yet."""
+    primary, *others = secrets.gossip_keys
+    kept = (each for each in others if each != secrets.next_gossip_key)
+    return replace(secrets, gossip_keys=(primary, *kept, key), next_gossip_key=key)
+
+
+def with_single_step(secrets: Heritage, action: KeyAction, key: bytes, followers: Sequence[Follower]) -> Heritage:
+    """Installs, uses or removes one key. Raises ``Conflict`` if that could cut off a member."""
+    keys, others = secrets.gossip_keys, tuple(each for each in secrets.gossip_keys if each != key)
+    if len(key) not in KEY_SIZES:
+        raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(key)}", field="key")
+    if secrets.next_gossip_key:
+        raise Conflict("the gossip key is being changed: rostra rotate status shows the progress")
+    if action is KeyAction.INSTALL:
+        if len(others) >= MAX_KEYS:
+            raise Conflict(f"the keyring has {MAX_KEYS} keys: remove one first")
+        return secrets if key in keys else replace(secrets, gossip_keys=(*keys, key))
+    if action is KeyAction.USE and key not in keys:
+        raise Conflict("the key is not in the keyring")
+    if action is KeyAction.REMOVE and key == keys[0]:
+        raise Conflict("the primary key cannot be removed: use another one first")
+    new = (key, *others) if action is KeyAction.USE else others
+    if new != keys and (behind := next((each for each in followers if not each.has_keys), None)):
+        raise Conflict(f"{behind.name} does not have the present keys yet: rostra rotate status shows the progress")
+    return replace(secrets, gossip_keys=new)
+
+
+def gossip_step(secrets: Heritage) -> int:
+    """As in secrets.proto."""
+    return 0 if not secrets.next_gossip_key else 2 if secrets.gossip_keys[0] == secrets.next_gossip_key else 1
+
+
+def next_step(secrets: Heritage, followers: Sequence[Follower]) -> Heritage:
+    """Advances each change whose present step all have taken. The two changes do not wait for each other."""
+    key = secrets.next_gossip_key
+    if key and all(each.has_keys for each in followers):
+        if gossip_step(secrets) == 1:
+            secrets = replace(secrets, gossip_keys=(key, *(each for each in secrets.gossip_keys if each != key)))
+        else:
+            secrets = replace(secrets, gossip_keys=(key,), next_gossip_key=b"")
+    if secrets.trusts_former and all(each.has_authority for each in followers):
+        secrets = replace(secrets, trusts_former=False)
+    return secrets
+
+
+def followers_of(
+    store: Store, members: Mapping[str, Member], voters: Collection[str], served: Collection[str], renews_after_ns: int, now_ns: int
+) -> list[Follower]:
+    """The voters and the living members, in order of name. ``served`` has the clients of version 0.3 that have the present keys.
+
+    A node also lives while the catalog says so, because the gossip of a new leader may not know it yet."""
+    secrets = store.access.heritage
+    assert secrets is not None
+    known = {fold(each.name): each for each in members.values()}
+    alive = {fold(each.name): each.name for each in members.values() if each.status is MemberStatus.ALIVE}
+    for node in store.nodes:
+        health = store.checks.get((fold(node.name), fold(SERF_HEALTH)))
+        if health is not None and health.status is HealthStatus.PASSING:
+            alive.setdefault(fold(node.name), node.name)
+    voting = {fold(name): name for name in voters}
+    found = []
+    for key, name in sorted((voting | alive).items()):
+        if (record := store.access.member(name)) is None and key not in voting:
+            continue
+        noted = (record and record.membership) or Membership()
+        is_server, is_current = noted.is_server or key in voting, noted.epoch == secrets.epoch
+        if not (is_server or noted.fetches_keys) and key in known and is_before_reports(known[key].tags):
+            renews_ns = (noted.renewed_ns or now_ns) + renews_after_ns
+            found.append(Follower(name, False, True, True, noted.epoch, name in served, is_current or not secrets.trusts_former, renews_ns))
+        else:
+            found.append(Follower(name, is_server, key in alive, False, noted.epoch, is_current and noted.fetches_keys, is_current))
+    return found
