@@ -105,6 +105,9 @@ CLIENTS = {
     "query read": "Show a prepared query",
     "query update": "Replace a prepared query",
     "reload": "Make an agent read its configuration again",
+    "rotate authority": "Replace the authority and all certificates while the cluster runs",
+    "rotate gossip-key": "Replace the gossip key while the cluster runs",
+    "rotate status": "Show the progress of a change of the gossip key or the authority",
     "rtt": "Estimate the round-trip time between two nodes",
     "services deregister": "Remove services from an agent",
     "services register": "Register services with an agent",
@@ -241,6 +244,8 @@ def function_of(command: str) -> Callable[[Sequence[str]], int]:
     ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
     is_shared = words[0] in ("catalog", "operator", "query", "services") or (words[0], len(words)) in (("acl", 3), ("invite", 2))
+    if words[0] == "rotate" and words[1] != "token":
+        is_shared = True
     verb = f"_{words.pop()}" if is_shared else ""
     function: Callable[[Sequence[str]], int] = getattr(importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}"), f"run{verb}")
     return function

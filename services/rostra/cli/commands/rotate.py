@@ -1,0 +1,150 @@
+"""``rostra rotate gossip-key``, ``authority`` and ``status``. The leader takes the steps; these commands begin a change and watch it."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Literal
+
+from rostra.cli import exits
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import Api, Refused
+from rostra.cli.output import complain, print_json, print_line
+from rostra.errors import Unavailable
+
+Secret = Literal["gossip-key", "authority"]
+
+PATH: Final = "/v1/operator/secrets"
+LOOK_S: Final = 0.25
+SAY_AGAIN_S: Final = 2.0
+"""Within one step, the nodes that it waits for are printed at most this often."""
+GIVE_UP_S: Final = 60.0
+"""For an agent that does not answer. An election is much shorter."""
+MOST_NAMES: Final = 5
+_FIELDS: Final = {"gossip-key": "GossipKey", "authority": "Authority"}
+_STEPS: Final = {
+    "gossip-key": ("all nodes accept the new key", "all nodes encrypt with it", "all nodes forget the old key"),
+    "authority": ("all nodes trust both authorities, and get a certificate of the new one", "all nodes drop the old authority"),
+}
+_GOES_ON: Final = "The change goes on without this command: rostra rotate status shows it."
+
+
+def run_gossip_key(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "rotate gossip-key",
+        """
+        Replaces the gossip key while the cluster runs, and waits until all living nodes have forgotten the old one. A node that is off
+        gets the new key when it returns.
+
+        The change goes on if this command ends. The cluster must have begun with rostra init or -init.
+        """,
+    )
+    add_http_flags(parser)
+    change(Api(parser.parse(arguments)), "gossip-key")
+    return exits.OK
+
+
+def run_authority(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "rotate authority",
+        """
+        Replaces the authority and the certificates of all nodes while the cluster runs, and waits until no living node trusts the old
+        authority. A node that is off follows when it returns. Invitations stay valid.
+
+        The change goes on if this command ends. The cluster must have begun with rostra init or -init.
+        """,
+    )
+    add_http_flags(parser)
+    api = Api(parser.parse(arguments))
+    change(api, "authority")
+    for each in api.get("/v1/acl/invitations", "listing the invitations", list):
+        if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
+            print_line(f"An invitation for servers gives the new key to its holder. To end it: rostra invite revoke {each['ID']}")
+    print_line("Save a backup now: earlier ones have only the old authority, which the nodes no longer trust.")
+    return exits.OK
+
+
+def run_status(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "rotate status", "Shows whether the gossip key or the authority is being changed, and which nodes the change waits for."
+    )
+    add_http_flags(parser)
+    parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    options = parser.parse(arguments)
+    status = _status(Api(options))
+    if options.format == "json":
+        print_json(status)
+        return exits.OK
+    for what, name in (("gossip-key", "Gossip key"), ("authority", "Authority")):
+        print_line(f"{name}: {'no change is under way.' if _is_over(status, what) else _progress(status, what)}")
+    print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
+    return exits.OK
+
+
+def change(api: Api, what: Secret) -> None:
+    """Begins the change, or goes on with the one under way. Prints the progress, and returns when it is over."""
+    name = what.replace("-", " ")
+    if what == "authority" and _status(api)["Authority"]["Step"] == 1:
+        complain("Following the change under way. A server that was removed since it began has the new key: then repeat this command.")
+    status = json.loads(api.ask("PUT", f"{PATH}/{what}", f"changing the {name}").body)
+    try:
+        status = _watch(api, what, status)
+    except (KeyboardInterrupt, Unavailable, Refused):
+        complain(_GOES_ON)
+        raise
+    if older := _names(status["OlderClients"]):
+        risk = (
+            "tell their keys to anybody who has the old one" if what == "gossip-key" else "trust the old authority until they renew again"
+        )
+        complain(f"Warning: clients of version 0.3 {risk}. Upgrade {older}{', then repeat this change' if what == 'gossip-key' else ''}.")
+    print_line(
+        f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Nodes that are off follow when they return."
+    )
+
+
+def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
+    said, said_step, said_at, answered_at = "", 0, 0.0, time.monotonic()
+    while not _is_over(status, what):
+        line, step = _progress(status, what), status[_FIELDS[what]]["Step"]
+        if step != said_step or (line != said and time.monotonic() - said_at >= SAY_AGAIN_S):
+            print_line(line)
+            said, said_step, said_at = line, step, time.monotonic()
+        time.sleep(LOOK_S * (1 + status["Nodes"] // 250))
+        try:
+            status, answered_at = _status(api), time.monotonic()
+        except (Unavailable, Refused) as error:
+            if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - answered_at > GIVE_UP_S:
+                raise
+    return status
+
+
+def _status(api: Api) -> Mapping[str, Any]:
+    status: Mapping[str, Any] = api.get(PATH, "reading the state of the secrets", dict)
+    return status
+
+
+def _is_over(status: Mapping[str, Any], what: str) -> bool:
+    found = status[_FIELDS[what]]
+    return found["Step"] == found["Steps"] and not found["Waiting"]
+
+
+def _progress(status: Mapping[str, Any], what: str) -> str:
+    found = status[_FIELDS[what]]
+    waiting = found["Waiting"]
+    parts = [f"Step {found['Step']} of {found['Steps']}: {_STEPS[what][found['Step'] - 1]}."]
+    if waiting:
+        parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
+    if off := [each["Node"] for each in waiting if not each["Alive"]]:
+        parts.append(f"Not running: {_names(off)}. Start each such server, or remove it with rostra node remove.")
+    if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
+        until = max(each["RenewsBy"] for each in older)
+        parts.append(
+            f"Version 0.3 runs on {_names([each['Node'] for each in older])}: upgrade it, or wait until {until[:10]} {until[11:16]} UTC."
+        )
+    return " ".join(parts)
+
+
+def _names(names: Sequence[str]) -> str:
+    more = len(names) - MOST_NAMES
+    return ", ".join(names[:MOST_NAMES]) + (f" and {more:,} more" if more > 0 else "")
