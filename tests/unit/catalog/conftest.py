@@ -10,8 +10,11 @@ from pathlib import Path
 
 import pytest
 from grpc import aio
+from msgspec.structs import replace
 
+from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.admission.admissions import AdmissionSettings
+from rostra.catalog.admission.secrets import SecretsSettings
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.audit_file import AuditSettings
@@ -77,6 +80,8 @@ class World:
         settings = CatalogSettings(
             observer=observer, hold_s=hold_s, access=self.access_settings, audit=self.audit_settings, admission=self.admission
         )
+        if self.admission is not None:
+            settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0))
         self.role = CatalogRole(identity, consensus, gossip, settings, rng=random.Random(1))
         if isinstance(channel, InProcessChannel):
             self.role.reads._consensus.read_index_at_once = self.consensus.read_index_at_once

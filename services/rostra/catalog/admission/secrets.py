@@ -151,13 +151,11 @@ class SecretsKeeper:
         return sorted(each.name for each in servers if each.status is not MemberStatus.LEFT and is_before_reports(each.tags))
 
     async def _store_first(self) -> None:
-        """Brings the files of the leader into the log. Until then, keys are changed by gossip. So the leader must be in gossip with the
-        other servers, or it may have missed a change."""
-        alive = {each.name for each in self._members.members.values() if each.status is MemberStatus.ALIVE}
-        if not self._members.is_current or alive.intersection(self._older_servers()):
+        """Brings the files of the leader into the log. Until then, keys are changed by gossip. So a leader whose gossip has not met the
+        others may have missed a change, and waits."""
+        if not self._members.is_current or self._older_servers():
             return
-        voters = [each.node_name for each in (await self._consensus.get_configuration()).members if each.voter]
-        if 2 * len(alive.intersection(voters)) > len(voters) and not set(voters).intersection(self._older_servers()):
+        if self._members.settled or len((await self._consensus.get_configuration()).members) == 1:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
             if self.present is None and (on_disk := self._parts.heritage()) is not None:
                 await self.write(on_disk)

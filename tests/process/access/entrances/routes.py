@@ -75,6 +75,9 @@ PUT /v1/acl/token {"Policies":[{"Name":"global-management"}]}
 GET /v1/acl/token/$accessor
 PUT /v1/acl/token/$accessor {"Policies":[{"Name":"global-management"}]}
 PUT /v1/acl/token/$accessor/clone {}
+GET /v1/operator/secrets
+PUT /v1/operator/secrets/gossip-key
+PUT /v1/operator/secrets/authority
 PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor

@@ -20,6 +20,7 @@ ADMITTED: Final = (
     b"no running agent",
     b"this cluster has no invitations",
     b"no invitation has this ID",
+    b"this cluster does not keep its secrets",
     b"a client is not in the WAN pool",
     b"it did not answer in time",
 )

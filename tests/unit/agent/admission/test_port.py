@@ -34,7 +34,7 @@ NAMES = CertificateNames.of("dc1", "consul")
 class Server:
     """``requests`` has all that the port has got. It shows ``shown`` as its authority, if that is set."""
 
-    admissions = None
+    admissions = reports = None
 
     def __init__(self, folder: Path) -> None:
         settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}"], {}).settings

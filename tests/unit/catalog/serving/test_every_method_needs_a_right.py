@@ -28,6 +28,8 @@ from rostra.v1 import (
     queries_pb2_grpc,
     registration_pb2,
     registration_pb2_grpc,
+    secrets_pb2,
+    secrets_pb2_grpc,
     sessions_pb2,
     sessions_pb2_grpc,
     snapshot_pb2,
@@ -45,6 +47,7 @@ SERVICES = {
     "SessionService": (sessions_pb2, sessions_pb2_grpc.SessionServiceStub),
     "RegistrationService": (registration_pb2, registration_pb2_grpc.RegistrationServiceStub),
     "MaintenanceService": (maintenance_pb2, maintenance_pb2_grpc.MaintenanceServiceStub),
+    "SecretsService": (secrets_pb2, secrets_pb2_grpc.SecretsServiceStub),
     "ConsoleService": (console_pb2, console_pb2_grpc.ConsoleServiceStub),
     "QueryService": (queries_pb2, queries_pb2_grpc.QueryServiceStub),
     "SnapshotService": (snapshot_pb2, snapshot_pb2_grpc.SnapshotServiceStub),
@@ -105,6 +108,9 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "OrderMaintenance": {"node": "n1", "enable": True},
     "FetchMaintenanceOrders": {"node": "n1"},
     "ReportMaintenance": {"node": "n1"},
+    "GetSecrets": {},
+    "BeginSecretChange": {"kind": secrets_pb2.SECRET_KIND_AUTHORITY},
+    "ChangeGossipKey": {"action": "KEY_ACTION_INSTALL", "key": bytes(32)},
     "GetOverview": {},
     "ListServiceHealth": {},
     "ListNodeHealth": {},
@@ -188,6 +194,8 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
     assert world.role.driver.state.applied_index == before
     assert not world.gossip.user_events
     if method == "CreateInvitation" or "Maintenance" in method:  # see test_admissions.py and test_maintenance_service.py
+        return
+    if method in ("BeginSecretChange", "ChangeGossipKey"):  # see test_secrets.py
         return
     with acting_for(MANAGEMENT):
         answer = await first_answer(world, method)

@@ -1,0 +1,171 @@
+"""The gossip key and the authority change while the cluster runs."""
+
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography import x509
+
+from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.harness.deployment import ROLES
+from tests.support.waiting import eventually
+
+from .machines import SOON_S, Machine, site_in
+from .test_life import PATIENT, load_on
+
+SECRETS = "/v1/operator/secrets"
+
+
+def keys_of(machine: Machine, pool: str = "lan") -> list[str]:
+    return list(json.loads((machine.data / "gossip" / f"{pool}.keyring").read_text()))
+
+
+def trusted_by(machine: Machine) -> list[x509.Certificate]:
+    return x509.load_pem_x509_certificates((machine.data / "admission" / "authority.pem").read_bytes())
+
+
+def progress(machine: Machine) -> dict[str, Any]:
+    return dict(eventually(lambda: machine.api.get(SECRETS).raise_for_status().json(), SOON_S))
+
+
+def is_over(machine: Machine) -> bool:
+    found = progress(machine)
+    return all(found[each]["Step"] == found[each]["Steps"] and not found[each]["Waiting"] for each in ("GossipKey", "Authority"))
+
+
+def follows(machine: Machine, server: Machine) -> bool:
+    """Whether it has only the secrets of the server, and a certificate of its authority."""
+    (authority,) = trusted_by(server)
+    return (keys_of(machine), trusted_by(machine), machine.certificate.issuer) == (keys_of(server), [authority], authority.subject)
+
+
+def living(machine: Machine) -> set[str]:
+    return {each["Name"] for each in machine.api.get("/v1/agent/members").json() if each["Status"] == 1}
+
+
+@contextmanager
+def traffic_on(machine: Machine) -> Iterator[None]:
+    """Writes, reads and DNS, none of which may fail."""
+    done, answers = threading.Event(), []
+
+    def ask() -> None:
+        while not done.wait(0.1):
+            try:
+                answers.append(tuple(machine.dns.addresses(f"{machine.name}.node.consul")))
+            except Exception as error:
+                answers.append((repr(error),))
+
+    worker = threading.Thread(target=ask)
+    worker.start()
+    try:
+        with load_on(machine):
+            yield
+    finally:
+        done.set()
+        worker.join()
+    assert set(answers) == {(machine.host,)}
+
+
+@pytest.mark.timeout(600)
+def test_both_secrets_change_under_traffic_and_nodes_that_were_off_follow(tmp_path: Path) -> None:
+    with site_in(tmp_path, PATIENT) as site:
+        one = site.first("one")
+        for_servers, for_clients = one.invite(Server=True), one.invite()
+        two, three = (site.machine(name).start(f"-invite={for_servers}") for name in ("two", "three"))
+        client, away = (site.machine(name).start(f"-invite={for_clients}") for name in ("client", "away"))
+        for machine in (client, away, two, three):
+            machine.serves()
+        eventually(lambda: client.voters() == {"one", "two", "three"} and is_over(client), SOON_S)
+        (old_key,), (old_authority,) = keys_of(one), trusted_by(one)
+        old_private = (one.data / "admission" / "authority-key.pem").read_text().splitlines()[1]
+
+        with traffic_on(client):
+            assert "Changed the gossip key on 5 nodes" in client.cli("rotate", "gossip-key")
+            printed = client.cli("rotate", "authority")
+        assert ("Step 1 of 2" in printed, printed.count("rostra invite revoke"), "Save a backup" in printed) == (True, 1, True)
+        assert [each.name for each in site.machines if not follows(each, one)] == []
+        assert (old_key in keys_of(one), old_authority in trusted_by(one), keys_of(two, "wan")) == (False, False, keys_of(one))
+        assert [file for file in (two.data / "admission").iterdir() if old_private in file.read_text()] == []
+
+        # The leader dies after the first step. The changes wait for it while it is a voter. It and a client are off until both are over.
+        away.kill()
+        (leader,) = (each for each in (one, two, three) if client.api.get("/v1/status/leader").json().startswith(f"{each.host}:"))
+        other, before = next(each for each in (one, two) if each is not leader), keys_of(one)
+        for what in ("authority", "gossip-key"):
+            client.api.put(f"{SECRETS}/{what}").raise_for_status()
+        leader.kill()
+        eventually(lambda: f"Not running: {leader.name}." in client.cli("rotate", "status"), SOON_S)
+        other.cli("force-leave", leader.name)
+        eventually(lambda: is_over(client), SOON_S)
+        assert (len(keys_of(other)), keys_of(other) == before, follows(leader, other)) == (1, False, False)
+        for machine in (away, leader):
+            machine.start()
+        late = site.machine("late").start(f"-invite={for_clients}")
+        for machine in (away, leader, late):
+            eventually(lambda machine=machine: follows(machine.serves(), other), SOON_S)
+        eventually(lambda: client.voters() == {"one", "two", "three"} and len(living(away)) == 6, SOON_S)
+
+        # The command line of a member may have an invitation of any authority of its cluster.
+        late.kill()
+        late.start(f"-invite={client.invite()}").serves()
+        assert "no change is under way" in late.cli("rotate", "status")
+        assert [each.name for each in site.machines for secret in (*keys_of(other), "PRIVATE KEY") if secret in each.output] == []
+
+
+def test_six_processes_follow_both_changes_and_a_refused_client_says_so(tmp_path: Path) -> None:
+    with site_in(tmp_path, PATIENT) as site:
+        server = site.first("six", roles=ROLES[::-1])
+        client = site.machine("client").start(f"-invite={server.invite()}").serves()
+        progress(server)
+        with traffic_on(server):
+            server.cli("rotate", "authority")
+            server.cli("rotate", "gossip-key")
+        assert follows(client.serves(), server)
+        for machine in (server, client):
+            names = machine.certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            wanted = {"localhost", f"{machine.name}.node.consul", "127.0.0.1", "::1", machine.host, f"rostra:node:{machine.name}"}
+            assert {str(each.value) for each in names} - wanted == {f"{'server' if machine is server else 'client'}.dc1.consul"}
+            assert len(names) == len(wanted) + 1
+
+        # The token of a node that may write the name is not enough, if it is not the one of the record.
+        client.kill()
+        papers = json.loads((file := client.data / "admission" / "node.json").read_text())
+        file.write_text(json.dumps(papers | {"token": site.token}))
+        client.start()
+        eventually(lambda: "start it with a new invitation" in client.run("status").stdout, SOON_S)
+
+
+@pytest.mark.timeout(600)
+def test_a_client_of_version_0_3_gets_the_keys_by_gossip_and_the_authority_when_it_renews(tmp_path: Path) -> None:
+    try:
+        released = prepared_version(last_version())
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    with site_in(tmp_path, PATIENT, '-hcl=certificate_lifetime = "24s"') as site:
+        present, site.program = site.program, released
+        one = site.first("one")
+        old = site.machine("old").start(f"-invite={one.invite()}").serves()
+        site.program = present
+        new = site.machine("new").start(f"-invite={one.invite()}").serves()
+        refused = new.run("rotate", "gossip-key")
+        assert (refused.returncode, "upgrade one" in refused.stderr) == (1, True), refused.stderr
+        key = one.cli("keygen").strip()
+        eventually(lambda: one.cli("keyring", f"-install={key}"), SOON_S)
+
+        one.kill()
+        one.start().serves()
+        eventually(lambda: progress(new)["OlderClients"] == ["old"] and is_over(new), SOON_S)
+        before = keys_of(one)
+        assert (before[1], keys_of(old.serves()), keys_of(new.serves())) == (key, before, before)
+        with traffic_on(old):
+            done = new.run("rotate", "gossip-key")
+            assert (done.returncode, "tell their keys to anybody who has the old one. Upgrade old" in done.stderr) == (0, True)
+            assert (keys_of(old), set(keys_of(one)) & set(before)) == (keys_of(one), set())
+            new.cli("rotate", "authority")
+            eventually(lambda: follows(old, one), SOON_S)

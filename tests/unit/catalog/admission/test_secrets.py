@@ -1,0 +1,147 @@
+"""Reports of members, and the steps of a change at the leader. The test plays the nodes."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import AsyncIterator
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.agent.admission.keys import new_authority
+from rostra.catalog.admission import secrets as keeper
+from rostra.catalog.admission.reports import Reports
+from rostra.catalog.admission.steps import MAX_KEYS, followers_of, next_step, with_new_key, with_single_step
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.common.admission.invitation import read_invitation
+from rostra.common.model.access import Invitation, Membership
+from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.members import MemberStatus
+from rostra.common.role_clients.gossip import KeyAction
+from rostra.common.role_clients.secrets import Follower, SecretKind, SecretsClient
+from rostra.common.telemetry import troubles
+from rostra.errors import BadRequest, Conflict, PermissionDenied
+
+from ..acl.test_access_service import check_rules, start
+from ..conftest import ADMISSION, IDENTITY, World, stop
+from ..helpers import member
+
+OLD, NEW, NEWER = (bytes([number]) * 32 for number in range(3))
+AUTHORITY = new_authority()
+FIRST = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (OLD,), "consul")
+HAS_ALL, HAS_NOTHING = Follower("a", has_keys=True, has_authority=True), Follower("b")
+
+
+@pytest.fixture
+async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+    monkeypatch.setattr(keeper, "LOOK_S", 0.01)
+    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=lambda: FIRST))
+    await world.show_issuer()
+    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
+    yield world
+    await stop(world.task)
+
+
+def reports(world: World) -> Reports:
+    assert world.role.reports is not None
+    return world.role.reports
+
+
+async def admitted(world: World, name: str, address: str = "10.0.0.7", **tags: str) -> str:
+    """Admits a living client, and returns its token."""
+    assert world.role.admissions is not None
+    invitation, secret = read_invitation((await world.access.invite(Invitation()))[1]), str(uuid.uuid4())
+    await world.role.admissions.admit(invitation.secret, invitation.expires_s, name, secret)
+    world.gossip.change(replace(member(name, **tags), address=address))
+    await world.until(lambda: name in world.role.members.members)
+    return secret
+
+
+async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(keeper, "STUCK_S", 0.0)
+    secret, client = await admitted(world, "web"), SecretsClient(world.channel)
+    await client.begin(SecretKind.AUTHORITY)
+    again = await client.begin(SecretKind.AUTHORITY)
+    assert (again.epoch, again.authority_step) == (2, 1), "it follows the change under way"
+    assert read_invitation((await world.access.invite(Invitation()))[1]).fingerprint == fingerprint_of(again.authority)
+    _, new = (await client.begin(SecretKind.GOSSIP_KEY)).gossip_keys
+    for epoch, keys in ((3, (OLD, new)), (4, (new, OLD)), (5, (new,))):
+        await world.until(lambda epoch=epoch: reports(world).secrets().epoch == epoch and bool(troubles.present()))
+        status = await client.status()
+        assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
+        assert "web" in [each.name for each in status.followers if not each.has_keys]
+        for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
+            await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True))
+    await world.until(lambda: not troubles.present())
+    assert FIRST.authority_key not in str(reports(world).secrets().authority_key)
+
+
+async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_server(world: World) -> None:
+    secret, other = await admitted(world, "web"), await admitted(world, "db")
+    for name, token in (("web", other), ("web", ""), ("nobody", secret)):
+        with pytest.raises(PermissionDenied, match="no member"):
+            await reports(world).take(name, token, Membership())
+    for _ in range(2):
+        assert (await reports(world).take("WEB", secret, Membership(is_server=True)))[0] is False
+
+
+async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
+    await admitted(world, "web", "10.0.0.7")
+    await admitted(world, "db", "10.0.0.8")
+    world.gossip.change(replace(member(IDENTITY.name, server=True), address="10.0.0.9"))
+    await world.until(lambda: any(each.address == "10.0.0.9" for each in world.role.members.members.values()))
+    cases = [("10.0.0.7", "10.1.1.1"), ("10.0.0.8", "10.1.1.1"), ("10.0.0.8", "10.0.0.8"), ("10.0.0.9", "10.0.0.9"), ("bad", "::ffff")]
+    assert [reports(world).own_address("web", *each) for each in cases] == ["10.0.0.7", "10.1.1.1", "10.0.0.8", "", "::ffff"]
+
+
+async def test_voters_are_waited_for_also_when_they_are_off_and_clients_are_not(world: World) -> None:
+    for name in ("off", "old"):
+        await admitted(world, name)
+    await SecretsClient(world.channel).begin(SecretKind.AUTHORITY)
+    members = {
+        "off": replace(member("off"), status=MemberStatus.FAILED),
+        "old": member("old", build="0.3.0"),
+        "stranger": member("stranger"),
+    }
+    world.gossip.change(members["off"])
+
+    def found() -> dict[str, Follower]:
+        return {each.name: each for each in followers_of(world.role.driver.state.store, members, ["voter"], ["old"], 5, 0)}
+
+    await world.until(lambda: "off" not in found())
+    assert (found()["voter"], "stranger" in found()) == (Follower("voter", is_server=True, is_alive=False), False)
+    assert (found()["old"].is_older, found()["old"].has_keys, found()["old"].has_authority) == (True, True, False)
+
+
+@pytest.mark.parametrize("steps", [0, 1])
+def test_a_key_of_a_change_under_way_is_replaced_too_and_the_one_in_use_stays_until_then(steps: int) -> None:
+    secrets = with_new_key(FIRST, NEW)
+    secrets = next_step(secrets, [HAS_ALL]) if steps else secrets
+    again = with_new_key(secrets, NEWER)
+    assert again.gossip_keys == ((NEW, OLD, NEWER) if steps else (OLD, NEWER))
+    assert next_step(again, [HAS_ALL, HAS_NOTHING]) == again
+    assert next_step(next_step(again, [HAS_ALL]), [HAS_ALL]) == replace(FIRST, gossip_keys=(NEWER,))
+
+
+def test_the_gossip_key_changes_while_the_authority_waits_for_an_older_client() -> None:
+    following = next_step(replace(with_new_key(FIRST, NEW), trusts_former=True), [Follower("old", has_keys=True)])
+    assert (following.gossip_keys, following.trusts_former) == ((NEW, OLD), True)
+
+
+def test_single_steps_never_cut_off_a_member() -> None:
+    both = with_single_step(FIRST, KeyAction.INSTALL, NEW, [HAS_NOTHING])
+    used = with_single_step(both, KeyAction.USE, NEW, [HAS_ALL])
+    assert with_single_step(used, KeyAction.REMOVE, OLD, [HAS_ALL]).gossip_keys == (NEW,)
+    full = replace(FIRST, gossip_keys=tuple(bytes([number]) * 16 for number in range(MAX_KEYS)))
+    for secrets, action, key, reason in (
+        (both, KeyAction.USE, NEW, "b does not have"),
+        (used, KeyAction.REMOVE, OLD, "b does not have"),
+        (both, KeyAction.USE, NEWER, "not in the keyring"),
+        (both, KeyAction.REMOVE, OLD, "primary"),
+        (with_new_key(FIRST, NEW), KeyAction.INSTALL, NEWER, "being changed"),
+        (full, KeyAction.INSTALL, NEW, "remove one first"),
+    ):
+        with pytest.raises(Conflict, match=reason):
+            with_single_step(secrets, action, key, [HAS_NOTHING])
+    with pytest.raises(BadRequest):
+        with_single_step(FIRST, KeyAction.INSTALL, b"short", [])
