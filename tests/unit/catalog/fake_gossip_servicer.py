@@ -34,6 +34,7 @@ class FakeGossip(Partial):
     looked for. While it ``hangs``, nothing new is answered; open streams stay open."""
 
     def __init__(self) -> None:
+        self.tags: dict[str, str] = {}
         self.members: dict[str, Member] = {}
         self.wan: FakeGossip | None = None
         """The members of the WAN pool; None: there is no such pool."""
@@ -70,6 +71,10 @@ class FakeGossip(Partial):
     async def SendUserEvent(self, request: pb.SendUserEventRequest, context: Any) -> pb.SendUserEventResponse:
         self.user_events += 1
         return pb.SendUserEventResponse(ltime=self.user_events)
+
+    async def SetTags(self, request: pb.SetTagsRequest, context: Any) -> pb.SetTagsResponse:
+        self.tags |= request.set
+        return pb.SetTagsResponse(tags=self.tags)
 
     async def _wake(self) -> None:
         await until(lambda: not self.hangs, math.inf)

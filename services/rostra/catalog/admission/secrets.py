@@ -85,7 +85,11 @@ class SecretsKeeper:
             raise NotReady("the leader cannot reach its gossip")
         served = self._served[1] if self._served[0] == secrets.gossip_keys else ()
         renews_after_ns = round(self.settings.certificate_lifetime_s / 2 * 1e9)
-        return followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
+        found = followers_of(self._parts.driver.state.store, self._members.members, voters, served, renews_after_ns, time.time_ns())
+        if not all(each.has_keys for each in found):  # for example a client of version 0.3 that has come since
+            self._finished = 0
+            self._changed.set()
+        return found
 
     async def write(self, secrets: Heritage) -> int:
         """Stores the secrets that follow those of their epoch. Returns the log index. Raises ``Conflict`` if others were quicker."""

@@ -77,7 +77,13 @@ def run_status(arguments: Sequence[str]) -> int:
         print_json(status)
         return exits.OK
     for what, name in (("gossip-key", "Gossip key"), ("authority", "Authority")):
-        print_line(f"{name}: {'no change is under way.' if _is_over(status, what) else _progress(status, what)}")
+        found = status[_FIELDS[what]]
+        if found["Step"] < found["Steps"]:
+            print_line(f"{name}: {_progress(status, what)}")
+        elif found["Waiting"]:  # the step may be one of the other secret
+            print_line(f"{name}: no step is left. {_waiting(status, what)}")
+        else:
+            print_line(f"{name}: no change is under way.")
     print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
     return exits.OK
 
@@ -131,12 +137,15 @@ def _is_over(status: Mapping[str, Any], what: str) -> bool:
 
 def _progress(status: Mapping[str, Any], what: str) -> str:
     found = status[_FIELDS[what]]
-    waiting = found["Waiting"]
-    parts = [f"Step {found['Step']} of {found['Steps']}: {_STEPS[what][found['Step'] - 1]}."]
+    return f"Step {found['Step']} of {found['Steps']}: {_STEPS[what][found['Step'] - 1]}. {_waiting(status, what)}".rstrip()
+
+
+def _waiting(status: Mapping[str, Any], what: str) -> str:
+    waiting, parts = status[_FIELDS[what]]["Waiting"], []
     if waiting:
         parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
     if off := [each["Node"] for each in waiting if not each["Alive"]]:
-        parts.append(f"Not running: {_names(off)}. Start each such server, or remove it with rostra node remove.")
+        parts.append(f"Not running: {_names(off)}. Start each such server, or take it out of Raft with rostra force-leave.")
     if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
         until = max(each["RenewsBy"] for each in older)
         parts.append(

@@ -24,6 +24,7 @@ from rostra.errors import BadRequest, Conflict, PermissionDenied
 
 from ..acl.test_access_service import check_rules, start
 from ..conftest import ADMISSION, IDENTITY, World, stop
+from ..discovery.test_operators import Servers
 from ..helpers import member
 
 OLD, NEW, NEWER = (bytes([number]) * 32 for number in range(3))
@@ -36,6 +37,7 @@ HAS_ALL, HAS_NOTHING = Follower("a", has_keys=True, has_authority=True), Followe
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     monkeypatch.setattr(keeper, "LOOK_S", 0.01)
     world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=lambda: FIRST))
+    Servers(world, IDENTITY.name)
     await world.show_issuer()
     await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
     yield world
@@ -73,7 +75,7 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
             await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True))
     await world.until(lambda: not troubles.present())
-    assert FIRST.authority_key not in str(reports(world).secrets().authority_key)
+    assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
 
 
 async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_server(world: World) -> None:
