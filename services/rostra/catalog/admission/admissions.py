@@ -121,7 +121,7 @@ class Admissions:
         secrets = self._store.access.heritage
         return Invite(
             tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server))),
-            self._settings.fingerprint if secrets is None else fingerprint_of(secrets.authority),
+            fingerprint_of(secrets.authority) if secrets and secrets.former_authorities else self._settings.fingerprint,
             token.secret_id,
             token.invitation.for_servers,
             token.expiration_time_ns // SECOND_NS,
