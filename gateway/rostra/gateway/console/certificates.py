@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, endings_in, reports_certificates
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, RENEWS_TAG, endings_in, reports_certificates
 from rostra.gateway.console.messages import Fields
 
 MAX_ROWS: Final = 10
@@ -17,9 +17,11 @@ def certificates(members: Sequence[Member], now_s: float) -> Fields:
     """The field of ``now``: the nodes whose certificates end first, their ``count``, and the number of living nodes that cannot report."""
     present = [member for member in members if member.status in (MemberStatus.ALIVE, MemberStatus.FAILED)]
     firsts = sorted((found[0], member.name) for member in present if (found := endings_in(member.tags)))
+    renewing = {(member.name, member.tags[RENEWS_TAG]) for member in present if RENEWS_TAG in member.tags}
     return {
         "rows": [
             {"node": node, "use": first.use, "ends_ms": first.ends_s * 1000, "state": "critical" if first.ends_s <= now_s else "warning"}
+            | ({"renews": True} if (node, first.use) in renewing else {})
             for first, node in firsts[:MAX_ROWS]
         ],
         "count": len(firsts),

@@ -106,13 +106,18 @@ def _states(processes: Sequence[NodeProcess]) -> str:
     return " ".join(f"{each.name} is {each.state.value}{each.reason and ': '}{each.reason}." for each in processes)
 
 
+_BY_HAND: Final = "Replace the files, then run rostra reload on each of these nodes."
+_RENEWS: Final = "A node that gets its certificate from the cluster renews it by itself: its log says why it has not."
+
+
 def of_certificates(found: Fields, *, sees_all: bool) -> Verdict:
     """``found`` is a result of the module ``certificates``. ``sees_all``: the token may read all nodes."""
     if rows := found["rows"][:MOST_NAMES]:
         texts = [f"{row['node']}: the certificate for {row['use']} {_ending(row)}." for row in rows]
         if more := found["count"] - len(rows):
             texts.append(f"Further nodes: {more:,}.")
-        return Verdict(State(rows[0]["state"]), " ".join(texts), "Replace the files, then run rostra reload on each of these nodes.")
+        advice = dict.fromkeys(_RENEWS if row.get("renews") else _BY_HAND for row in rows)
+        return Verdict(State(rows[0]["state"]), " ".join(texts), " ".join(advice))
     if not sees_all:
         return forbidden("node:read on all nodes")
     if found["unreported"]:

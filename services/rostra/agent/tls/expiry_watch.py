@@ -16,7 +16,7 @@ from prometheus_client import Gauge
 
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import utc_now
-from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, Ending
+from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, Ending
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import RostraError
 
@@ -92,7 +92,7 @@ class ExpiryWatch:
         """Logs what is due, and updates the tag."""
         now, loaded = self._clock(), self._loaded()
         self._repeat_at = {each: self._log(each, fields, now) for each, fields in ending(loaded, now)}
-        await self._announce(_tag_value(loaded, now), now)
+        await self._announce(_first_ending(loaded, now), now)
 
     def _log(self, certificate: Lifetime, fields: Mapping[str, str], now: datetime) -> datetime:
         """Logs the certificate if that is due. Returns when it is due next."""
@@ -107,13 +107,16 @@ class ExpiryWatch:
         log.warning("certificate expires soon", extra=extra)
         return min(certificate.ends, now + min(max(left / 10, SHORTEST_PAUSE), LONGEST_PAUSE))
 
-    async def _announce(self, value: str, now: datetime) -> None:
-        """Sets the tag, or removes it if ``value`` is empty. A failure is tried again at the next look."""
-        before = self._announced
+    async def _announce(self, first: Lifetime | None, now: datetime) -> None:
+        """Sets the tag, or removes it if nothing ends. A failure is tried again at the next look."""
+        before, value = self._announced, "" if first is None else Ending(int(first.ends.timestamp()), first.use).tag_value
         if self._gossip is None or (before is not None and before[0] == value and (not value or now - before[1] < TAG_AGAIN)):
             return
+        tags = {self._tag: value} if value else {}
+        if first is not None and first.renewed_after is not None:
+            tags[RENEWS_TAG] = first.use
         try:
-            await self._gossip.set_tags({self._tag: value} if value else {}, [self._tag], "lan", TAG_TIMEOUT_S)
+            await self._gossip.set_tags(tags, [self._tag], "lan", TAG_TIMEOUT_S)
         except RostraError as error:
             log.debug("the end of a certificate cannot be announced", extra={"reason": error})
         else:
@@ -132,8 +135,7 @@ class ExpiryWatch:
         return float("nan") if left_s is None else left_s
 
 
-def _tag_value(loaded: Iterable[Lifetime], now: datetime) -> str:
-    """The certificate that ends first; empty if none ends soon. Of several that have ended, one that the cluster needs."""
+def _first_ending(loaded: Iterable[Lifetime], now: datetime) -> Lifetime | None:
+    """The certificate that ends first; None if none ends soon. Of several that have ended, one that the cluster needs."""
     soon = (each for each in loaded if each.ends_soon(now))
-    first = min(soon, key=lambda each: (max(each.ends, now), each.use not in FOR_CONSENSUS, each.ends), default=None)
-    return "" if first is None else Ending(int(first.ends.timestamp()), first.use).tag_value
+    return min(soon, key=lambda each: (max(each.ends, now), each.use not in FOR_CONSENSUS, each.ends), default=None)

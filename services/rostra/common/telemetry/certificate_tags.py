@@ -11,6 +11,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 PREFIX: Final = "cert_"
+RENEWS_TAG: Final = "cert_renews"
+"""The use of an ending certificate that the node renews by itself. It may stay after the renewal."""
 FOR_CONSENSUS: Final = ("internal_rpc", "etcd")
 """The uses without which a server cannot take part in the cluster."""
 _VALUE: Final = re.compile(r"([0-9]{1,12}):([a-z_]+)")
