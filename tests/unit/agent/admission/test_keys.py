@@ -16,11 +16,18 @@ from cryptography import x509
 from msgspec.structs import replace
 
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Answer
-from rostra.agent.admission.keys import MAX_FORMER, certify_member, new_authority, with_new_authority
+from rostra.agent.admission.keys import MAX_FORMER, NodeKeys, certify_member, new_authority, with_new_authority
+from rostra.agent.config import load
 from rostra.agent.tls.authority import fingerprint, has_same_terms, make_key, public_part
 from rostra.agent.tls.connector import CertificateNames
+from rostra.agent.tls.expiry_watch import ExpiryWatch
+from rostra.agent.tls.lifetimes import Lifetime
+from rostra.agent.tls.material import utc_now
 from rostra.catalog.admission.steps import MAX_KEYS
 from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.members import Member, MemberStatus
+from rostra.gateway.console.certificates import certificates
+from rostra.gateway.console.verdicts import of_certificates
 
 NAMES = CertificateNames.of("dc1", "consul")
 KEY = make_key()
@@ -94,3 +101,30 @@ def test_a_certificate_is_replaced_for_another_address_or_authority() -> None:
     secrets = after_changes(1)
     others = (chain_of(secrets), chain_of(secrets, address="10.0.0.2"), chain_of(with_new_authority(secrets)), b"")
     assert [has_same_terms(chain_of(secrets), each) for each in others] == [True, False, False, False]
+
+
+async def test_status_does_not_ask_to_replace_a_certificate_that_renews_itself() -> None:
+    async def advice(renewed_after: timedelta | None) -> str:
+        found: dict[str, str] = {}
+
+        class Gossip:
+            async def set_tags(self, tags, remove=(), pool=None, timeout_s=0.0):
+                found.update(tags)
+                return found
+
+        ended = Lifetime("tls.internal_rpc.cert_file", "node.pem", "CN=client", utc_now() - timedelta(hours=1), renewed_after)
+        await ExpiryWatch(lambda: [ended], Gossip(), "gossip").look()
+        member = Member("web", "10.0.0.1", 8301, found, MemberStatus.ALIVE, incarnation=1)
+        return of_certificates(certificates([member], utc_now().timestamp()), sees_all=True).advice
+
+    assert [(await advice(each)).startswith("Replace the files") for each in (None, timedelta(hours=1))] == [True, False]
+
+
+def test_a_server_mends_its_files_after_a_crash_between_them(tmp_path: Path) -> None:
+    keys = NodeKeys(load(["-server", "-init", "-node=one", "-bind=127.0.0.1", f"-data-dir={tmp_path}"], {}).settings)
+    keys.keep_heritage(old := after_changes(0), NAMES)
+    assert not keys.certify_server(NAMES, is_due=False)
+    keys.folder.secrets.write_bytes(msgspec.json.encode(new := with_new_authority(old)))
+    assert keys.certify_server(NAMES, is_due=False)
+    assert (keys.folder.authority.read_text(), keys.folder.authority_key.read_text()) == (new.authority + old.authority, new.authority_key)
+    assert keys.folder.certificate.read_text().endswith(new.bridges[0])

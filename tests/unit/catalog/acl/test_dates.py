@@ -8,10 +8,12 @@ import uuid
 from collections.abc import AsyncIterator
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.catalog.acl.expired_tokens import CONFIRM_S, RemovalDate
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.common.model.access import AccessKind, SetAccess, Token
+from rostra.common.model.admission import Heritage
 from rostra.common.model.commands import level_of
 from rostra.common.model.consensus import encode_date
 from rostra.errors import NotFound, Unavailable
@@ -27,7 +29,12 @@ DAY_NS = 24 * HOUR_NS
 
 @pytest.fixture
 async def world() -> AsyncIterator[World]:
-    world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
+    """As in a mixed cluster, the log does not get the secrets, which need level 4."""
+
+    def unread() -> Heritage:
+        raise Unavailable("no files")
+
+    world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=unread))
     await world.show_issuer()
     yield world
     await stop(world.task)
