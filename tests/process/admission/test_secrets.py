@@ -138,7 +138,7 @@ def test_six_processes_follow_both_changes_and_a_refused_client_says_so(tmp_path
         papers = json.loads((file := client.data / "admission" / "node.json").read_text())
         file.write_text(json.dumps(papers | {"token": site.token}))
         client.start()
-        eventually(lambda: "start it with a new invitation" in client.run("status").stdout, SOON_S)
+        eventually(lambda: "start it with a new invitation" in " ".join(client.run("status").stdout.split()), SOON_S)
 
 
 @pytest.mark.timeout(600)

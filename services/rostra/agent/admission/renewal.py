@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority, ask
 from rostra.agent.admission.keys import LOOK_S, NodeKeys
 from rostra.agent.admission.report_times import LONGEST_PAUSE_S
-from rostra.agent.admission.reporter import Failures, Reporter, note_renewal
+from rostra.agent.admission.reporter import RENEWALS, Failures, Reporter, note_renewal
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.tls.authority import first_certificate
@@ -70,7 +70,7 @@ class Renewal:
         self._issued_by = self._keys.authority_name()
         self._trusted = {self._issued_by}
         """With ``auto_encrypt``, the authorities that this server has stored since its start."""
-        self._failures = Failures()
+        self._failures = Failures("the certificates of this node cannot be renewed")
         self._members: set[str] = set()
         is_admitted = settings.admission.is_on
         self._reporter = Reporter(settings, identity, self._own, gossip, self._follow_files) if gossip and is_admitted else None
@@ -160,6 +160,7 @@ class Renewal:
                 await self._trust_other_servers()
         except (RostraError, OSError) as error:
             self._is_stored = False
+            RENEWALS.labels("failed").inc()
             self._failures.note(error)
             return False
         self._failures.end()

@@ -42,19 +42,19 @@ RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node 
 
 
 class Failures:
-    """Logs that certificates cannot be renewed, if that lasts."""
+    """Logs ``event`` if failures last."""
 
-    def __init__(self) -> None:
+    def __init__(self, event: str) -> None:
+        self._event = event
         self._warn_at: float | None = None
 
-    def note(self, error: Exception, advice: str = "") -> None:
-        RENEWALS.labels("failed").inc()
+    def note(self, error: Exception) -> None:
         now = time.monotonic()
         if self._warn_at is None:
             self._warn_at = now + PATIENCE_S
         if now >= self._warn_at:
             self._warn_at = now + WARN_AGAIN_S
-            log.warning("the certificates of this node cannot be renewed", extra={"reason": error} | ({"advice": advice} if advice else {}))
+            log.warning(self._event, extra={"reason": error})
 
     def end(self) -> None:
         self._warn_at = None
@@ -88,7 +88,7 @@ class Reporter:
         self._sees_others = False
         self._must_join = False
         self._due = asyncio.Event()
-        self._failures = Failures()
+        self._failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._refused_since: float | None = None
 
     def look(self, servers: Collection[Member], members: int) -> None:
@@ -121,8 +121,10 @@ class Reporter:
         """Returns whether there is a new epoch to confirm."""
         before = self._epoch
         try:
-            answer = await self._ask_any()
+            answer, chain = await self._ask_any(), self._own.material.chain
             await self._store(answer)
+            if self._own.material.chain != chain:
+                note_renewal(self._own)
         except (RostraError, OSError) as error:
             self._failed(error)
             return False
@@ -137,14 +139,15 @@ class Reporter:
         return self._epoch != before
 
     def _failed(self, error: Exception) -> None:
-        now, advice = time.monotonic(), ""
+        now = time.monotonic()
         self.times.failed(now)
         if isinstance(error, PermissionDenied):
-            advice = f"stop the agent, remove {self._keys.folder.path}, and start it with a new invitation"
             self._refused_since = self._refused_since or now
             if not self._identity.server or now - self._refused_since > PATIENCE_S:  # a new server stores its record itself
                 troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
-        self._failures.note(error, advice)
+        if not self._identity.server and self._is_certificate_due():
+            RENEWALS.labels("failed").inc()
+        self._failures.note(error)
 
     def _is_certificate_due(self) -> bool:
         return self._own.material.lifetimes[0].is_due(utc_now())
@@ -192,8 +195,6 @@ class Reporter:
             elif answer.epoch:
                 raise Unavailable("the log does not say yet that this node is a server")
         self._load()
-        if self._own.material.chain != before.chain:
-            note_renewal(self._own)
         if not answer.epoch:
             return
         keys = answer.heritage.gossip_keys if answer.heritage is not None else answer.gossip_keys
