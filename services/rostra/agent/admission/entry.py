@@ -188,6 +188,7 @@ async def _join(settings: Settings, keys: NodeKeys, invite: Invite) -> None:
         fingerprint=invite.fingerprint,
         token=request.token,
         servers=answer.servers,
+        epoch=answer.epoch,
     )
     folder.write_papers(papers)
     folder.token.unlink()

@@ -69,8 +69,11 @@ class Office:
         terms = await admissions.admit(request.invitation, request.expires_s, request.node, request.token, key=key, host=host)
         log.info("admitted a node", extra={"node": request.node, "as": "server" if terms.for_servers else "client", "from": host})
         if terms.for_servers:
-            return Answer(heritage=reports.secrets(), servers=self._servers())
-        return self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host))
+            answer = Answer(heritage=reports.secrets(), servers=self._servers())
+        else:
+            answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host))
+        in_log = self._catalog.driver.state.store.access.heritage
+        return replace(answer, epoch=in_log.epoch if in_log else 0)
 
     async def _renew(self, request: Renew, host: str) -> Answer:
         if (reports := self._catalog.reports) is None:
