@@ -48,6 +48,8 @@ _COMMANDS: Final[Mapping[str, str]] = {
     "begin_access": "PUT /v1/acl/*",
     "expire_tokens": "DELETE /v1/acl/token/*",
     "admit_node": "PUT /v1/acl/*",
+    "note_member": "PUT /v1/acl/*",
+    "set_secrets": "PUT /v1/acl/*",
     "set_query": "PUT /v1/query/*",
     "remove_query": "DELETE /v1/query/*",
 }
