@@ -1342,3 +1342,89 @@ class Contact(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Contact: _TypeAlias = Contact  # noqa: Y015
+
+@_typing.final
+class CheckMembersRequest(_message.Message):
+    """CheckMembersRequest has what the certificates of callers say."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLAIMS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def claims(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberClaim]:
+        """At most 256. None: only the index is wanted."""
+
+    def __init__(
+        self,
+        *,
+        claims: _abc.Iterable[Global___MemberClaim] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["claims", b"claims"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckMembersRequest: _TypeAlias = CheckMembersRequest  # noqa: Y015
+
+@_typing.final
+class MemberClaim(_message.Message):
+    """MemberClaim says that a key is that of an admitted node."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    AS_SERVER_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    """SHA-256 of the public key in DER."""
+    node: _builtins.str
+    """The node, if a trusted authority has named it. Then a record without a key is enough. Empty: any node that has this key."""
+    as_server: _builtins.bool
+    """The node must have been admitted as a server."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        node: _builtins.str = ...,
+        as_server: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_server", b"as_server", "key", b"key", "node", b"node"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MemberClaim: _TypeAlias = MemberClaim  # noqa: Y015
+
+@_typing.final
+class CheckMembersResponse(_message.Message):
+    """CheckMembersResponse names the claims that are not true, by their place in the request."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    REFUSED_FIELD_NUMBER: _builtins.int
+    IS_CERTAIN_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """The verdicts stay the same while this index does."""
+    is_certain: _builtins.bool
+    """Whether the catalog was as fresh as the leader when it refused. If not, it may lag behind an admission."""
+    @_builtins.property
+    def refused(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The claims that no record supports."""
+
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+        refused: _abc.Iterable[_builtins.int] | None = ...,
+        is_certain: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "is_certain", b"is_certain", "refused", b"refused"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CheckMembersResponse: _TypeAlias = CheckMembersResponse  # noqa: Y015

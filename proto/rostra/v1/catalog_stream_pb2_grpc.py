@@ -55,6 +55,11 @@ class CatalogStreamServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierResponse.FromString,
                 _registered_method=True)
+        self.CheckMembers = channel.unary_unary(
+                '/rostra.v1.CatalogStreamService/CheckMembers',
+                request_serializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.FromString,
+                _registered_method=True)
 
 
 class CatalogStreamServiceServicer(object):
@@ -84,6 +89,13 @@ class CatalogStreamServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CheckMembers(self, request, context):
+        """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_CatalogStreamServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -101,6 +113,11 @@ def add_CatalogStreamServiceServicer_to_server(servicer, server):
                     servicer.GetBarrier,
                     request_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierResponse.SerializeToString,
+            ),
+            'CheckMembers': grpc.unary_unary_rpc_method_handler(
+                    servicer.CheckMembers,
+                    request_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -185,6 +202,33 @@ class CatalogStreamService(object):
             '/rostra.v1.CatalogStreamService/GetBarrier',
             rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierRequest.SerializeToString,
             rostra_dot_v1_dot_catalog__stream__pb2.GetBarrierResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CheckMembers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.CatalogStreamService/CheckMembers',
+            rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.SerializeToString,
+            rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,8 @@ class CatalogStreamServiceStub:
     """GetBarrier returns the answer to a barrier without waiting. The index is 0 if the server would have to ask another server, or if the
     Watch stream still has messages to send. The client must then send a barrier on the stream.
     """
+    CheckMembers: _grpc.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]
+    """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
 
 @_typing.type_check_only
 class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
@@ -59,6 +61,8 @@ class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
     """GetBarrier returns the answer to a barrier without waiting. The index is 0 if the server would have to ask another server, or if the
     Watch stream still has messages to send. The client must then send a barrier on the stream.
     """
+    CheckMembers: _aio.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]  # type: ignore[assignment]
+    """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
 
 class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
     """CatalogStreamService writes and watches over long-lived streams. Each stream has many requests in flight."""
@@ -90,5 +94,13 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         """GetBarrier returns the answer to a barrier without waiting. The index is 0 if the server would have to ask another server, or if the
         Watch stream still has messages to send. The client must then send a barrier on the stream.
         """
+
+    @_abc_1.abstractmethod
+    def CheckMembers(
+        self,
+        request: _catalog_stream_pb2.CheckMembersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_catalog_stream_pb2.CheckMembersResponse, _abc.Awaitable[_catalog_stream_pb2.CheckMembersResponse]]:
+        """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
 
 def add_CatalogStreamServiceServicer_to_server(servicer: CatalogStreamServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from rostra.agent.assembly import Assembly
@@ -14,7 +15,7 @@ from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.doors.operators_servicer import OperatorsByCatalog
 from rostra.agent.doors.parts import SERVICES_OF, credentials
-from rostra.agent.doors.rights import DoorRights
+from rostra.agent.doors.rights import DoorRights, ask_catalog
 from rostra.agent.node.metrics_port import MetricsPort
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
@@ -25,7 +26,6 @@ from rostra.common.rpc.batches.serving import with_batches
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.gate import Judges, Standing, guarded
 from rostra.common.rpc.handlers import Handlers
-from rostra.common.rpc.health import Readiness
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener, Peer
@@ -52,12 +52,23 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
     has_server_port = wiring.is_here("consensus") and settings.ports.server > 0
     if has_server_port or settings.roles.grpc_addr:
         rights = DoorRights(assembly)
-        names = PeerNames(wiring.certificates, CertificateNames.of(assembly.identity.datacenter, settings.dns.domain))
+        expected = CertificateNames.of(assembly.identity.datacenter, settings.dns.domain)
+        names, own, members = PeerNames(wiring.certificates, expected), wiring.certificates.internal_rpc, None
         doors.append(rights)
+        if settings.admission.is_on and own is not None:
+            from rostra.agent.doors.member_check import MemberCheck
+
+            doors.append(members := MemberCheck(own, expected.server, partial(ask_catalog, assembly)))
+
+        def door(listener: Listener, address: str, handlers: Handlers) -> Door:
+            served = _for_agents(assembly, handlers)
+            return Door(listener.value, [address], members.before(served, listener) if members else served, here, credentials(own))
+
         if has_server_port:
-            doors.append(_server_port(assembly, here, names, rights))
+            address = host_port(host_for_agents(settings.addresses.bind, settings, assembly.identity), settings.ports.server)
+            doors.append(door(Listener.SERVER_PORT, address, _server_port(assembly, names, rights)))
         if settings.roles.grpc_addr:
-            doors.append(_role_door_on_tcp(assembly, here, names, rights))
+            doors.append(door(Listener.ROLE_DOOR, settings.roles.grpc_addr, _role_door_on_tcp(assembly, names, rights)))
     if assembly.folder is not None:
         sockets = [assembly.folder.socket(role) for role in settings.roles.run]
         doors.append(Door("role door", sockets, _for_agents(assembly, wiring.handlers), here))
@@ -71,7 +82,7 @@ def _asking(part: Role) -> Callable[[], bool]:
     return lambda: part.ready
 
 
-def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Handlers:
     """Port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on every server."""
     settings, wiring = assembly.settings, assembly.wiring
     tickets = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus")).ticket_check
@@ -98,13 +109,10 @@ def _server_port(assembly: Assembly, here: Readiness, names: PeerNames, rights: 
             "servers: it gets all tokens, and can write to the log",
             extra={"advice": ADVICE},
         )
-    address = host_port(host_for_agents(settings.addresses.bind, settings, assembly.identity), settings.ports.server)
-    return _door(
-        assembly, Listener.SERVER_PORT, address, guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens)), here
-    )
+    return guarded(handlers, Listener.SERVER_PORT, Judges(standing, rights, for_tokens))
 
 
-def _role_door_on_tcp(assembly: Assembly, here: Readiness, names: PeerNames, rights: DoorRights) -> Door:
+def _role_door_on_tcp(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Handlers:
     """``-grpc-addr``. The roles that call it have no tickets, so only certificates can tell them from strangers."""
     address = assembly.settings.roles.grpc_addr
 
@@ -118,12 +126,7 @@ def _role_door_on_tcp(assembly: Assembly, here: Readiness, names: PeerNames, rig
             "access control does not protect consensus and gossip at the role door: any caller can use them without a token",
             extra={"address": address, "advice": ADVICE},
         )
-    handlers = guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
-    return _door(assembly, Listener.ROLE_DOOR, address, handlers, here)
-
-
-def _door(assembly: Assembly, listener: Listener, address: str, handlers: Handlers, here: Readiness) -> Door:
-    return Door(listener.value, [address], _for_agents(assembly, handlers), here, credentials(assembly.wiring.certificates.internal_rpc))
+    return guarded(assembly.wiring.handlers, Listener.ROLE_DOOR, Judges(standing, rights))
 
 
 def _for_agents(assembly: Assembly, handlers: Handlers) -> Handlers:

@@ -32,6 +32,21 @@ NOTE: Final = "catalog-has-acl"
 OFF_THERE: Final = "Permission denied: the catalog has no access control, and this process has"
 
 
+async def ask_catalog(assembly: Assembly, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
+    """Asks the catalog of this node, or else the servers that gossip shows."""
+    wiring, datacenter = assembly.wiring, assembly.identity.datacenter
+    if wiring.reaches("catalog"):
+        return await ask(wiring.channel("catalog"))
+
+    async def ask_at(address: str) -> Any:
+        async with wiring.connector.connect(address) as channel:
+            return await ask(channel)
+
+    members, _ = await assembly.gossip().list_members("lan", MemberStatus.ALIVE)
+    addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
+    return await ask_in_turn(addresses, ask_at, NoServers())
+
+
 class DoorRights:
     """Implements ``TokenRights``. Access control is on if this process or its catalog has it, so that a consensus process without the
     ``acl`` block does not open the cluster. Such a process watches its catalog between ``start`` and ``stop``."""
@@ -66,7 +81,7 @@ class DoorRights:
             return
         question = Question(right.resource, right.level, self._assembly.identity.name if right.resource is Resource.AGENT else "")
         try:
-            accessor_id, verdicts = await self._ask(lambda channel: AccessClient(channel).explain([question]))
+            accessor_id, verdicts = await ask_catalog(self._assembly, lambda channel: AccessClient(channel).explain([question]))
         except Unsupported:
             if self.is_on:
                 raise PermissionDenied(OFF_THERE) from None
@@ -78,20 +93,6 @@ class DoorRights:
         if not any(verdict.allowed for verdict in verdicts):
             lacking = f"{right.resource}:{right.level.word}"
             raise PermissionDenied(f"Permission denied: token with AccessorID '{accessor_id}' lacks permission '{lacking}'")
-
-    async def _ask(self, ask: Callable[[aio.Channel], Awaitable[Any]]) -> Any:
-        """Asks the catalog of this node, or else the servers that gossip shows."""
-        wiring, datacenter = self._assembly.wiring, self._assembly.identity.datacenter
-        if wiring.reaches("catalog"):
-            return await ask(wiring.channel("catalog"))
-
-        async def ask_at(address: str) -> Any:
-            async with wiring.connector.connect(address) as channel:
-                return await ask(channel)
-
-        members, _ = await self._assembly.gossip().list_members("lan", MemberStatus.ALIVE)
-        addresses = [server_address(member) for member in members if is_server(member.tags, datacenter)]
-        return await ask_in_turn(addresses, ask_at, NoServers())
 
     async def _keep_looking(self) -> None:
         while True:

@@ -36,18 +36,18 @@ class PeerNames:
 
     def proves(self, peer: Peer, properties: Properties) -> bool:
         """Whether the caller is this kind of process."""
-        if _has_name(properties, self._names.server):
+        if has_name(properties, self._names.server):
             return True
         if peer is not Peer.SERVER and any(_first(pem) in self._own for pem in properties.get("x509_pem_cert", ())):
             return True
-        return peer is Peer.AGENT and _has_name(properties, self._names.client)
+        return peer is Peer.AGENT and has_name(properties, self._names.client)
 
     def _note_own(self) -> None:
         if self._certificates is not None and (own := _first(self._certificates.material.chain)):
             self._own.add(own)
 
 
-def _has_name(properties: Properties, name: str) -> bool:
+def has_name(properties: Properties, name: str) -> bool:
     """Matches as gRPC does when it connects to a server, so that a server can call with the certificate with which it answers: a wildcard
     stands for one label, and the common name counts only in a certificate without other names."""
     has_alternatives = bool(properties.get("x509_subject_alternative_name"))

@@ -16,6 +16,7 @@ from rostra.catalog.driver.publisher import Feed
 from rostra.catalog.serving.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.streams.key_line import KeyLine
+from rostra.catalog.streams.member_claims import check_members
 from rostra.catalog.streams.messages import (
     apart,
     check_datacenter,
@@ -67,6 +68,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     ``end_watches``."""
 
     def __init__(self, parts: CatalogParts) -> None:
+        self._parts = parts
         self._identity = parts.identity
         self._access = parts.access
         self._tokens = parts.tokens
@@ -209,6 +211,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             return catalog_stream_pb2.GetBarrierResponse()
         index = self._reads.fresh_index_now(consistency_of(request))
         return catalog_stream_pb2.GetBarrierResponse(index=index, sent=watch.session.sent)
+
+    async def CheckMembers(self, request: catalog_stream_pb2.CheckMembersRequest, context: Any) -> catalog_stream_pb2.CheckMembersResponse:
+        return await check_members(self._parts, request.claims, CONFIRM_S)
 
     def _tell_progress(self, watch_id: int, index: int) -> bool:
         watch = self._watches_by_id.get(watch_id)

@@ -30,7 +30,7 @@ MAX_NAMED: Final = 16
 
 _REFUSED = Counter(
     "rostra_door_refused",
-    "Calls that a door refused because the caller is no server, or no role of the node",
+    "Calls that a door refused because the caller is no server, no role of the node, or no member",
     ["door", "service", "method"],
 )
 
@@ -81,12 +81,31 @@ def guarded(handlers: Handlers, listener: Listener, judges: Judges | None = None
     return shown
 
 
-class _Gate:
-    def __init__(self, listener: Listener, judges: Judges) -> None:
+class Refusals:
+    """Counts and logs the calls that a door refuses."""
+
+    def __init__(self, listener: Listener) -> None:
         self._listener = listener
-        self._judges = judges
         self._named: set[str] = set()
         self._named_since = -math.inf
+
+    def report(self, path: str, only_for: str, context: Any) -> None:
+        _, service, method = path.split("/")
+        _REFUSED.labels(self._listener.value, service, method).inc()
+        now = time.monotonic()
+        if now - self._named_since > QUIET_S:
+            self._named, self._named_since = set(), now
+        host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
+        if host not in self._named and len(self._named) < MAX_NAMED:
+            self._named.add(host)
+            fields = {"door": self._listener.value, "peer": host, "method": path.removeprefix("/rostra.v1."), "only_for": only_for}
+            log.warning("refused a call: the caller has not proved who it is", extra=fields)
+
+
+class _Gate:
+    def __init__(self, listener: Listener, judges: Judges) -> None:
+        self._judges = judges
+        self._refusals = Refusals(listener)
 
     def before(self, path: str, who: Only, handler: Any) -> grpc.RpcMethodHandler[Any, Any]:
         """The same method behind the check of its caller."""
@@ -124,7 +143,7 @@ class _Gate:
         try:
             await self._judges.tokens.require(who.or_token)
         except PermissionDenied:
-            self._report(path, who, context)
+            self._refusals.report(path, who.peer.value, context)
             raise
 
     async def _while_admitted(self, requests: Any, path: str, who: Only, context: Any) -> AsyncIterator[Any]:
@@ -138,17 +157,5 @@ class _Gate:
             yield request
 
     def _refusal(self, path: str, who: Only, context: Any) -> PermissionDenied:
-        self._report(path, who, context)
+        self._refusals.report(path, who.peer.value, context)
         return PermissionDenied(f"Permission denied: {path.removeprefix('/rostra.v1.')} is only for {who.peer.value}")
-
-    def _report(self, path: str, who: Only, context: Any) -> None:
-        _, service, method = path.split("/")
-        _REFUSED.labels(self._listener.value, service, method).inc()
-        now = time.monotonic()
-        if now - self._named_since > QUIET_S:
-            self._named, self._named_since = set(), now
-        host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
-        if host not in self._named and len(self._named) < MAX_NAMED:
-            self._named.add(host)
-            fields = {"door": self._listener.value, "peer": host, "method": path.removeprefix("/rostra.v1."), "only_for": who.peer.value}
-            log.warning("refused a call: the caller has not proved who it is", extra=fields)

@@ -172,6 +172,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "Write": _everywhere(Token("the rights of each command"), BY_REQUEST),
         "Watch": _everywhere(Token("the rights to read each topic"), BY_REQUEST),
         "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
+        "CheckMembers": Row(None, Only(Peer.AGENT), Only(Peer.AGENT)),
     },
     "rostra.v1.BatchService": {
         "Carry": Row(None, _EACH_CALL, _EACH_CALL),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from .calls import ROLE_DOOR
+from .calls import ROLE_DOOR, SERVER_PORT
 
 PUBLIC: Final = {
     "GET /": "the list of endpoints, or the console's page",
@@ -65,7 +65,7 @@ LACKING_RIGHT: Final = re.compile(rb'lacks permission \S+ on \\?"[^"]*"')
 caller who knows the ID."""
 
 
-OPEN_WITHOUT_TLS: Final = {ROLE_DOOR: ("ConsensusService/", "GossipService/", "ProcessService/")}
+OPEN_WITHOUT_TLS: Final = {ROLE_DOOR: ("ConsensusService/", "GossipService/", "ProcessService/", "CatalogStreamService/CheckMembers")}
 """Without certificates, nothing tells a role of the node from a stranger, so these are not called. The server port has no exception:
 servers know each other by tickets there."""
 
@@ -76,6 +76,8 @@ OPEN_TO_AGENTS: Final = {
         "GossipService/WatchMembers",
         "GossipService/WatchUserEvents",
         "GossipService/ListCoordinates",
+        "CatalogStreamService/CheckMembers",
     ),
+    SERVER_PORT: ("CatalogStreamService/CheckMembers",),
 }
 """Any certificate of the authority may read what gossip tells every member: a gateway on another machine has a client's certificate."""

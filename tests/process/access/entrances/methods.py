@@ -146,6 +146,7 @@ def _of_the_catalog() -> Iterator[Sample]:
     yield sample("SessionService/DestroySession", {"id": _UNKNOWN}, has_no_record=True)
     yield sample("ConsoleService/Find", {"query": "a"})
     yield sample("CatalogStreamService/GetBarrier")
+    yield sample("CatalogStreamService/CheckMembers")
     yield sample("BatchService/Carry", has_no_record=True)
     yield sample("BatchService/FetchRest", {"ticket": bytes(16)}, has_no_record=True)
     yield _watch()
@@ -191,6 +192,7 @@ def _of_the_node() -> Iterator[Sample]:
     yield sample("GossipService/Join", {"addresses": ["$gossip"]})
     yield sample("GossipService/SetTags", {"set": {"new": "tag"}})
     yield sample("GossipService/SendUserEvent", {"name": "new"})
+    yield sample("GossipService/SetKeys")
     yield sample("GossipService/ChangeKey", {"action": "KEY_ACTION_INSTALL", "key": bytes(range(64, 96))})
 
 

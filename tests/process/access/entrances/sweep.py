@@ -26,7 +26,14 @@ ADMITTED: Final = (
 )
 """Errors after the rights were checked: of a cluster without ``-init``, of a client agent, of a node without an agent, and of the keyring
 on a busy machine."""
-BETWEEN_ROLES: Final = ("RaftService/", "ConsensusService/", "GossipService/", "ProcessService/", "BatchService/")
+BETWEEN_ROLES: Final = (
+    "RaftService/",
+    "ConsensusService/",
+    "GossipService/",
+    "ProcessService/",
+    "BatchService/",
+    "CatalogStreamService/CheckMembers",
+)
 MEMBERS: Final = (b"dc1-s", b"dc2-s", b"extend-cache", b"async-cache")
 """Parts of the names of agents."""
 

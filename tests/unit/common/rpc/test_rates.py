@@ -80,6 +80,7 @@ def test_each_method_of_the_catalog_counts_or_is_free_on_purpose() -> None:
         *("RenewSession", "RenewSessions", "RegisterProgram"),  # keep locks and registrations alive
         *("Watch", "GetBarrier", "ResolveAclToken", "ListDatacenters", "ListNodeCoordinates"),  # agents need them for DNS and their views
         *("WatchAclRecords", "GetAclReplication"),  # between datacenters
+        "CheckMembers",  # a door needs it to serve anybody
         *("FetchMaintenanceOrders", "ReportMaintenance"),  # follow an order, which was counted
     }
 

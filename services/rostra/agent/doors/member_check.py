@@ -1,0 +1,209 @@
+"""In a cluster with admission, a door serves only members, and ends the calls of a node that is removed (docs/design/doors.md#members)."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from typing import Any, Final
+
+import grpc
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric import ec
+from grpc import aio
+
+from rostra.agent.tls.authority import key_digest
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.peer_names import has_name
+from rostra.common.model.admission import MAX_CLAIMS, NODE_URI
+from rostra.common.role_clients.calls import answer_of
+from rostra.common.rpc.gate import Refusals
+from rostra.common.rpc.handlers import Handlers
+from rostra.common.rpc.who_may_call import Listener
+from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
+from rostra.errors import NotServed, PermissionDenied, RostraError, Unavailable, Unsupported
+from rostra.v1.catalog_stream_pb2 import CheckMembersRequest, CheckMembersResponse, MemberClaim
+from rostra.v1.catalog_stream_pb2_grpc import CatalogStreamServiceStub
+
+LOOK_S: Final = 1.0
+ASK_S: Final = 5.0
+REMOVED: Final = "Permission denied: this node was removed from the cluster: no member has the key of its certificate"
+UNKNOWN: Final = "it is not known at present whether this node is a member of the cluster"
+
+AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[CheckMembersResponse]]], Awaitable[CheckMembersResponse]]
+
+
+class _Holder:
+    """The holder of one certificate, and its open calls."""
+
+    __slots__ = ("as_server", "authorities", "calls", "claim", "index", "is_removed", "pem")
+
+    def __init__(self, pem: bytes, *, as_server: bool) -> None:
+        self.pem = pem
+        self.as_server = as_server
+        self.authorities = b""
+        """Those that were trusted when ``claim`` was made."""
+        self.claim: MemberClaim | None = None
+        """None: the certificate is enough."""
+        self.index: int | None = None
+        """That of the catalog when it last confirmed the claim."""
+        self.is_removed = False
+        self.calls: set[asyncio.Timeout] = set()
+
+
+class MemberCheck:
+    """Judges each certificate at its first call, and again while it has open calls, between ``start`` and ``stop``. ``own`` has the
+    trusted authorities. ``ask_catalog`` calls its argument with the channel to a catalog."""
+
+    def __init__(self, own: Certificates, server_name: str, ask_catalog: AskCatalog, look_s: float = LOOK_S) -> None:
+        self._own = own
+        self._own_key = _key_of(x509.load_pem_x509_certificate(own.material.chain))
+        self._server_name = server_name
+        self._ask_catalog = ask_catalog
+        self._look_s = look_s
+        self._holders: dict[bytes, _Holder] = {}
+        """The accepted ones, by certificate."""
+        self._watch: asyncio.Task[None] | None = None
+
+    async def start(self) -> None:
+        self._watch = asyncio.create_task(self._keep_looking(), name="members at the doors")
+
+    async def stop(self) -> None:
+        if self._watch is not None:
+            self._watch.cancel()
+
+    def before(self, handlers: Handlers, listener: Listener) -> Handlers:
+        """The same methods, for members only."""
+        refusals = Refusals(listener)
+        return Handlers({path: self._before(path, handler, refusals) for path, handler in handlers.methods.items()})
+
+    def _before(self, path: str, handler: Any, refusals: Refusals) -> grpc.RpcMethodHandler[Any, Any]:
+        behaviour = behaviour_of(handler)
+
+        async def serve(answer: Callable[[Any, Any], Awaitable[Any]], request: Any, context: Any) -> Any:
+            properties = context.auth_context()
+            pem = properties["x509_pem_cert"][0]
+            holder = self._holders.get(pem) or await self._admit(_Holder(pem, as_server=has_name(properties, self._server_name)))
+            if self._holders.get(pem) is not holder:
+                error: RostraError = NotServed(UNKNOWN)
+            else:
+                call = asyncio.timeout(None)
+                try:
+                    async with call:
+                        holder.calls.add(call)
+                        return await answer(request, context)
+                except TimeoutError:
+                    if not call.expired():
+                        raise
+                finally:
+                    holder.calls.discard(call)
+                error = Unavailable(UNKNOWN)
+            if holder.is_removed:
+                refusals.report(path, "a member of the cluster", context)
+                error = PermissionDenied(REMOVED)
+            return await refuse(path, error, context)  # type: ignore[func-returns-value] # it raises
+
+        async def write_all(request: Any, context: Any) -> None:
+            async with contextlib.aclosing(behaviour(request, context)) as messages:
+                async for message in messages:
+                    await context.write(message)
+
+        async def unary(request: Any, context: Any) -> Any:
+            return await serve(behaviour, request, context)
+
+        async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
+            """Writes instead of yielding, so that the call also ends while its caller does not read."""
+            await serve(write_all, request, context)
+            for nothing in ():  # the door takes a stream for a generator
+                yield nothing
+
+        return with_behaviour(handler, unary, stream)
+
+    async def _admit(self, holder: _Holder) -> _Holder:
+        """Returns the holder of the certificate, which is among the accepted ones unless it is refused."""
+        self._make_claim(holder)
+        if holder.claim is not None and await self._refused([holder]):
+            return holder
+        return self._holders.setdefault(holder.pem, holder)
+
+    async def _keep_looking(self) -> None:
+        while True:
+            await asyncio.sleep(self._look_s)
+            self._holders = {pem: holder for pem, holder in self._holders.items() if holder.calls}
+            holders = list(self._holders.values())
+            for holder in holders:
+                if holder.authorities != self._own.material.authorities:
+                    self._make_claim(holder)
+                    await asyncio.sleep(0)
+            if claiming := [holder for holder in holders if holder.claim is not None]:
+                answer = await self._ask(())
+                due = [holder for holder in claiming if holder.index is None or (answer is not None and holder.index != answer.index)]
+                for first in range(0, len(due), MAX_CLAIMS):
+                    for holder in await self._refused(due[first : first + MAX_CLAIMS]):
+                        del self._holders[holder.pem]
+                        for call in holder.calls:
+                            call.reschedule(0)
+                    await asyncio.sleep(0)
+
+    def _make_claim(self, holder: _Holder) -> None:
+        """A server could sign any certificate, so only the end of its authority excludes it. Version 0.3 names no node."""
+        holder.authorities = self._own.material.authorities
+        try:
+            certificate = x509.load_pem_x509_certificate(holder.pem)
+            key, node = _key_of(certificate), next(_nodes_in(certificate), "")
+        except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, x509.InvalidVersion):
+            claim: MemberClaim | None = MemberClaim()
+        else:
+            if key == self._own_key:
+                claim = None
+            elif not any(_has_issued(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
+                claim = MemberClaim(key=key, as_server=holder.as_server)
+            else:
+                claim = MemberClaim(key=key, node=node) if node and not holder.as_server else None
+        if claim != holder.claim:
+            holder.claim, holder.index = claim, None
+
+    async def _refused(self, holders: Sequence[_Holder]) -> list[_Holder]:
+        """Asks the catalog about their claims. While it is silent, its last verdict counts."""
+        answer = await self._ask([holder.claim for holder in holders if holder.claim is not None])
+        if answer is None:
+            return [holder for holder in holders if holder.index is None]
+        refused = [holders[place] for place in answer.refused]
+        for holder in holders:
+            holder.index = answer.index
+        for holder in refused:
+            holder.is_removed = answer.is_certain
+        return refused
+
+    async def _ask(self, claims: Sequence[MemberClaim]) -> CheckMembersResponse | None:
+        request = CheckMembersRequest(claims=claims)
+        try:
+            return await self._ask_catalog(
+                lambda channel: answer_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=ASK_S))
+            )
+        except Unsupported:  # a catalog of version 0.3, beside which no node can be removed
+            return CheckMembersResponse(refused=[place for place, claim in enumerate(claims) if not claim.node])
+        except RostraError:
+            return None
+
+
+def _key_of(certificate: x509.Certificate) -> bytes:
+    """Empty for a kind of key that no node has."""
+    key = certificate.public_key()
+    return key_digest(key) if isinstance(key, ec.EllipticCurvePublicKey) else b""
+
+
+def _nodes_in(certificate: x509.Certificate) -> Iterator[str]:
+    for extension in certificate.extensions:
+        if isinstance(extension.value, x509.SubjectAlternativeName):
+            uris = extension.value.get_values_for_type(x509.UniformResourceIdentifier)
+            yield from (uri.removeprefix(NODE_URI) for uri in uris if uri.startswith(NODE_URI))
+
+
+def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(authority)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True

@@ -1,0 +1,47 @@
+"""Tells a door whether the keys of its callers are those of admitted nodes (docs/design/doors.md#members)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import cache
+
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.serving.read_service import FreshReads
+from rostra.catalog.store.access_tables import AccessTables
+from rostra.common.model.admission import MAX_CLAIMS
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.errors import BadRequest, Timeout, Unavailable
+from rostra.v1.catalog_stream_pb2 import CheckMembersResponse, MemberClaim
+
+
+async def check_members(parts: CatalogParts, claims: Sequence[MemberClaim], timeout_s: float) -> CheckMembersResponse:
+    """A true claim needs no leader. Before a refusal, the catalog tries to catch up for ``timeout_s``."""
+    if len(claims) > MAX_CLAIMS:
+        raise BadRequest(f"claims: at most {MAX_CLAIMS}", field="claims")
+    is_certain = False
+    if refused := unsupported(parts.driver.state.store.access, claims):
+        try:
+            await FreshReads(parts).wait(Consistency.DEFAULT, timeout_s)
+            is_certain = True
+        except (Unavailable, Timeout):
+            pass
+        refused = unsupported(parts.driver.state.store.access, claims)
+    return CheckMembersResponse(index=parts.driver.state.topics.of(ACCESS_TOPIC), refused=refused, is_certain=is_certain)
+
+
+def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int]:
+    """The places of the claims that no record supports."""
+
+    @cache
+    def keys(as_server: bool) -> set[bytes]:
+        memberships = (token.membership for token in access.tokens.values())
+        return {each.key for each in memberships if each is not None and each.key and (each.is_server or not as_server)}
+
+    def is_true(claim: MemberClaim) -> bool:
+        if not claim.node:
+            return claim.key in keys(claim.as_server)
+        token = access.member(claim.node)
+        return token is not None and (token.membership is None or token.membership.key in (b"", claim.key))
+
+    return [place for place, claim in enumerate(claims) if not is_true(claim)]
