@@ -310,6 +310,7 @@ class PoolStatus(_message.Message):
     SETTLED_FIELD_NUMBER: _builtins.int
     ENCRYPTED_FIELD_NUMBER: _builtins.int
     STATS_FIELD_NUMBER: _builtins.int
+    PRIVATE_KEYS_FIELD_NUMBER: _builtins.int
     pool: Global___Pool.ValueType
     """Which."""
     port: _builtins.int
@@ -318,6 +319,8 @@ class PoolStatus(_message.Message):
     """Whether the member list is complete: the node has joined or is alone on purpose, and has done one push-pull since its start."""
     encrypted: _builtins.bool
     """Whether packets are encrypted."""
+    private_keys: _builtins.bool
+    """Whether the log has the keys of both pools. Then ListKeys and ChangeKey ask SecretsService, with the token of the call. Since 0.4."""
     @_builtins.property
     def stats(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Counters by Serf's names (members, failed, left, health_score, member_time, event_time, query_time, …), as in "rostra info"."""
@@ -330,10 +333,11 @@ class PoolStatus(_message.Message):
         settled: _builtins.bool = ...,
         encrypted: _builtins.bool = ...,
         stats: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        private_keys: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "pool", b"pool", "port", b"port", "settled", b"settled", "stats", b"stats"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["encrypted", b"encrypted", "pool", b"pool", "port", b"port", "private_keys", b"private_keys", "settled", b"settled", "stats", b"stats"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

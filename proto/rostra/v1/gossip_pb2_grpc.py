@@ -206,7 +206,7 @@ class GossipServiceServicer(object):
 
     def SetKeys(self, request, context):
         """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
-        queries of other members, and sends its own only with the field `only`.
+        queries of other members, and broadcasts none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

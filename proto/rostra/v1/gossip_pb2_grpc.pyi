@@ -65,7 +65,7 @@ class GossipServiceStub:
     """ChangeKey installs, uses or removes a gossip key on every member."""
     SetKeys: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]
     """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
-    queries of other members, and sends its own only with the field `only`.
+    queries of other members, and broadcasts none.
     """
     ListCoordinates: _grpc.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]
     """ListCoordinates returns the network coordinates known here."""
@@ -107,7 +107,7 @@ class GossipServiceAsyncStub(GossipServiceStub):
     """ChangeKey installs, uses or removes a gossip key on every member."""
     SetKeys: _aio.UnaryUnaryMultiCallable[_gossip_pb2.SetKeysRequest, _gossip_pb2.SetKeysResponse]  # type: ignore[assignment]
     """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
-    queries of other members, and sends its own only with the field `only`.
+    queries of other members, and broadcasts none.
     """
     ListCoordinates: _aio.UnaryUnaryMultiCallable[_gossip_pb2.ListCoordinatesRequest, _gossip_pb2.ListCoordinatesResponse]  # type: ignore[assignment]
     """ListCoordinates returns the network coordinates known here."""
@@ -224,7 +224,7 @@ class GossipServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_gossip_pb2.SetKeysResponse, _abc.Awaitable[_gossip_pb2.SetKeysResponse]]:
         """SetKeys replaces the gossip keys of this node in all its pools, and tells no other member. From then on, the node ignores the key
-        queries of other members, and sends its own only with the field `only`.
+        queries of other members, and broadcasts none.
         """
 
     @_abc_1.abstractmethod

@@ -257,6 +257,10 @@ class Pool:
         return bool(self.keys)
 
     @property
+    def has_private_keys(self) -> bool:
+        return self._keyring is not None and self._keyring.is_private
+
+    @property
     def keys(self) -> tuple[bytes, ...]:
         """This member's own keyring, primary first."""
         return self._keyring.keys if self._keyring is not None else ()
@@ -363,7 +367,7 @@ class Pool:
     ) -> KeyringResult:
         """Installs, uses or removes a key on every member, including this one. ``only``: as in ``QueryRequest``."""
         if self._own_keyring().is_private and not only:
-            raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip: use rostra keyring")
+            raise Conflict("the servers keep the gossip keys of this cluster, and they do not travel in gossip")
         asked = set(only) or {member.name for member in self.members() if member.status is MemberStatus.ALIVE}
         request = QueryRequest(operation.value, encode_serf(KeyRequest(key=key)), relay_factor=relay_factor, only=only)
         return await collect_key_responses(self.query(request), asked)

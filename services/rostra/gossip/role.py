@@ -6,7 +6,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Mapping, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rostra.common.model.identity import Identity
 from rostra.common.telemetry.metrics import expose_stats
@@ -15,6 +15,9 @@ from rostra.gossip.metrics import GOSSIP
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.servers import flood_join, is_known_to_servers, report_servers
 from rostra.gossip.servicer import GossipServicer
+
+if TYPE_CHECKING:
+    from rostra.gossip.kept_keys import KeptKeys
 
 log = logging.getLogger("rostra.gossip")
 
@@ -27,16 +30,24 @@ class GossipRole:
 
     ``alone``: a pool without other members is expected, as for a single server with no addresses to join. ``ends_with_leave``: ``run``
     returns after a graceful leave, for a process without other roles. An agent continues until it has answered all its clients.
+    ``kept_keys`` is for a cluster with admission.
     """
 
     name = "gossip"
 
     def __init__(
-        self, identity: Identity, pools: Sequence[PoolConfig], *, alone: bool, ends_with_leave: bool = False, rng: random.Random
+        self,
+        identity: Identity,
+        pools: Sequence[PoolConfig],
+        *,
+        alone: bool,
+        ends_with_leave: bool = False,
+        rng: random.Random,
+        kept_keys: KeptKeys | None = None,
     ) -> None:
         self.identity = identity
         self.pools = {config.pool: Pool(config) for config in pools}
-        self.servicer = GossipServicer(self)
+        self.servicer = GossipServicer(self, kept_keys)
         self._alone = alone
         self._ends_with_leave = ends_with_leave
         self._rng = rng

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.proto import coordinates_to_proto
+from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.pages import first_page
 from rostra.errors import BadRequest, Resync, Unavailable
@@ -22,6 +23,9 @@ from rostra.gossip.wire.boxes import KEY_SIZES
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.v1 import common_pb2, gossip_pb2, gossip_pb2_grpc
 from rostra.version import VERSION
+
+if TYPE_CHECKING:
+    from rostra.gossip.kept_keys import KeptKeys
 
 SETTLED_POLL_S: Final = 0.25
 RELAY_FACTOR_MAX: Final = 5
@@ -85,6 +89,9 @@ class GossipPool(Protocol):
     @property
     def is_encrypted(self) -> bool: ...
 
+    @property
+    def has_private_keys(self) -> bool: ...
+
     async def list_keys(self, *, relay_factor: int = 0, local_only: bool = False, only: Sequence[str] = ()) -> KeyringResult: ...
 
     async def change_keys(
@@ -117,7 +124,8 @@ class GossipBackend(Protocol):
 class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
     """Translates requests and responses. All decisions are in the pools and the role."""
 
-    def __init__(self, gossip: GossipBackend) -> None:
+    def __init__(self, gossip: GossipBackend, kept_keys: KeptKeys | None = None) -> None:
+        self._kept_keys = kept_keys
         self._gossip = gossip
 
     async def GetStatus(self, request: gossip_pb2.GetStatusRequest, context: Any) -> gossip_pb2.GetStatusResponse:
@@ -134,6 +142,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
                     port=self._gossip.port(name),
                     settled=self._gossip.is_settled(name),
                     encrypted=pool.is_encrypted,
+                    private_keys=pool.has_private_keys,
                     stats=self._gossip.pool_stats(name),
                 )
                 for name, pool in self._gossip.pools.items()
@@ -245,20 +254,26 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
                     first = gossip_pb2.WatchUserEventsResponse(lost=events.lost)
 
     async def ListKeys(self, request: gossip_pb2.ListKeysRequest, context: Any) -> gossip_pb2.ListKeysResponse:
-        _, pool = self._pool(request.pool)
-        found = await pool.list_keys(relay_factor=_relay_factor(request.relay_factor), local_only=request.local_only, only=request.only)
+        (name, pool), factor = self._pool(request.pool), _relay_factor(request.relay_factor)
+        if not (request.only or request.local_only) and (kept := await self._kept(pool)) is not None:
+            found = await kept.list_keys(name)
+        else:
+            found = await pool.list_keys(relay_factor=factor, local_only=request.local_only, only=request.only)
         # A message means that a member responded but could not list all its keys, so it counts as an error.
         errors = {**found.messages, **found.errors}
         return gossip_pb2.ListKeysResponse(keys=found.keys, primary_keys=found.primary_keys, members=found.members, errors=errors)
 
     async def ChangeKey(self, request: gossip_pb2.ChangeKeyRequest, context: Any) -> gossip_pb2.ChangeKeyResponse:
-        _, pool = self._pool(request.pool)
+        (name, pool), factor = self._pool(request.pool), _relay_factor(request.relay_factor)
         operation = _OPERATIONS.get(request.action)
         if operation is None:
             raise BadRequest(f"action {request.action} is not one that this version knows", field="action")
         if len(request.key) not in KEY_SIZES:
             raise BadRequest(f"key: a gossip key has 16, 24 or 32 bytes, this one has {len(request.key)}", field="key")
-        done = await pool.change_keys(operation, request.key, relay_factor=_relay_factor(request.relay_factor), only=request.only)
+        if not request.only and (kept := await self._kept(pool)) is not None:
+            done = await kept.change_key(KeyAction(request.action), request.key, name)
+        else:
+            done = await pool.change_keys(operation, request.key, relay_factor=factor, only=request.only)
         return gossip_pb2.ChangeKeyResponse(members=done.members, responses=done.responses, errors=done.errors)
 
     async def SetKeys(self, request: gossip_pb2.SetKeysRequest, context: Any) -> gossip_pb2.SetKeysResponse:
@@ -274,6 +289,11 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         wanted = {name: each for name, each in pool.coordinates().items() if name > after and only in ("", name)}
         page, more = first_page(coordinates_to_proto(wanted), paged=request.paged)
         return gossip_pb2.ListCoordinatesResponse(coordinates=page, more=more)
+
+    async def _kept(self, pool: GossipPool) -> KeptKeys | None:
+        """None: the keys are changed by gossip."""
+        kept = self._kept_keys
+        return kept if kept is not None and (pool.has_private_keys or await kept.are_in_log()) else None
 
     def _pool(self, number: gossip_pb2.Pool.ValueType) -> tuple[str, GossipPool]:
         name = _POOL_NAMES.get(number)

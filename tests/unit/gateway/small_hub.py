@@ -223,6 +223,7 @@ class SmallGossip:
         self.is_server = True
         self.keys: dict[str, list[bytes]] = {pool: [bytes(16)] for pool in self.pools}
         self.key_errors: dict[str, str] = {}
+        self.has_private_keys = False
         self.key_calls: list[tuple[str, bytes, str, int]] = []
 
     async def list_members(self, pool: str = "lan", *, name: str = "") -> tuple[Sequence[Member], bool]:
@@ -244,7 +245,9 @@ class SmallGossip:
 
     async def get_status(self) -> GossipStatus:
         identity = Identity("n1", NODE_ID, "dc1", server=self.is_server)
-        return GossipStatus(identity, "0.1.0", {pool: PoolStatus(8301, True, bool(self.keys), {}) for pool in self.pools})
+        return GossipStatus(
+            identity, "0.1.0", {pool: PoolStatus(8301, True, bool(self.keys), {}, self.has_private_keys) for pool in self.pools}
+        )
 
     async def list_keys(self, pool: str = "lan", *, relay_factor: int = 0) -> KeyList:
         self._answer_for_keys("list", b"", pool, relay_factor)

@@ -7,6 +7,7 @@ import random
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import grpc
 import pytest
@@ -15,11 +16,13 @@ from msgspec import structs
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MemberChange, MemberStatus
-from rostra.common.role_clients.gossip import GossipClient, KeyAction, Members, Settled
+from rostra.common.role_clients.gossip import GossipClient, KeyAction, KeyChange, KeyList, Members, Settled
+from rostra.common.role_clients.secrets import Follower, SecretsStatus
 from rostra.common.rpc.channels import connect
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
-from rostra.errors import BadRequest, ConfigError, NotFound
+from rostra.errors import BadRequest, ConfigError, NotFound, Unsupported
+from rostra.gossip.kept_keys import BEHIND, KeptKeys
 from rostra.gossip.pool import Pool, PoolConfig
 from rostra.gossip.role import GossipRole
 from rostra.gossip.storage import PoolStorage
@@ -39,12 +42,12 @@ OLD, NEW = bytes(range(16)), bytes(range(32))
 class Node:
     """A gossip role behind a door of its own."""
 
-    def __init__(self, folder: Path, name: str, *, server: bool = True, **config: Any) -> None:
+    def __init__(self, folder: Path, name: str, *, server: bool = True, kept_keys: KeptKeys | None = None, **config: Any) -> None:
         identity = Identity(name, f"id-of-{name}", "dc1", "127.0.0.1", "127.0.0.1", server=server)
         role, tags = ("rostra", {"port": "8300"}) if server else ("rostra-client", {})
         settings = {"bind_host": "127.0.0.1", "bind_port": 0, "tags": {"role": role, "dc": "dc1", **tags}, "timing": QUICK, **config}
         pools = [PoolConfig("lan", name, **settings)] + ([PoolConfig("wan", f"{name}.dc1", **settings)] if server else [])
-        self.role = GossipRole(identity, pools, alone=False, rng=random.Random(1))
+        self.role = GossipRole(identity, pools, alone=False, rng=random.Random(1), kept_keys=kept_keys)
         self.lan = self.role.pools["lan"]
         handlers = Handlers()
         handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, self.role.servicer)
@@ -299,3 +302,23 @@ async def test_sockets_that_were_bound_and_never_run_are_given_back(tmp_path: Pa
     await again.role.start()
     assert again.role.port("lan") == port
     await again.role.stop()
+
+
+async def test_once_the_log_has_the_keys_the_servers_answer_for_the_keyring(nodes: Nodes) -> None:
+    followers = (Follower("a", is_server=True, has_keys=True), Follower("slow"), Follower("off", is_server=True, is_alive=False))
+    status = SecretsStatus(epoch=2, gossip_keys=(NEW, OLD), followers=followers)
+    ask = AsyncMock(side_effect=[Unsupported("too old"), SecretsStatus(), *[status] * 5])
+    a = await nodes.start("a", keys=[OLD], kept_keys=KeptKeys(ask))
+    assert [len((await a.client.list_keys()).keys) for _ in range(3)] == [1, 1, 2]
+    for bad in ([], [NEW, b"short"]):
+        with pytest.raises(BadRequest, match="keys"):
+            await a.client.set_keys(bad)
+    assert not (await a.client.get_status()).pools["lan"].has_private_keys
+    await a.client.set_keys([NEW, OLD])
+    assert [pool.keys for pool in a.role.pools.values()] == [(NEW, OLD)] * 2
+    assert (await a.client.list_keys(local_only=True)).members == 1
+
+    counts = {encode_key(NEW): 1, encode_key(OLD): 1}, {encode_key(NEW): 1}
+    assert [await a.client.list_keys(pool) for pool in ("lan", "wan")] == [KeyList(*counts, 2, {}), KeyList(*counts, 1, {})]
+    assert await a.client.change_key(KeyAction.REMOVE, OLD) == KeyChange(2, 1, {"slow": BEHIND})
+    assert a.lan.keys == (NEW, OLD)

@@ -7,6 +7,7 @@ views, local, dns, gateway, then the doors. A process imports only the modules o
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ from rostra.agent.compose.rates import rate_settings
 from rostra.agent.compose.telemetry import build_telemetry
 from rostra.agent.config import Settings
 from rostra.agent.doors.doors import build_doors
+from rostra.agent.doors.rights import ask_catalog
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tokens import AgentTokens
@@ -73,7 +75,12 @@ def _build_gossip(assembly: Assembly) -> None:
     pools[0] = replace(pools[0], tags={**pools[0].tags, **assembly.first_tags})
     alone = identity.server and settings.server.voters_expected == 1 and not (join.start_join or join.retry_join)
     ends_with_leave = settings.roles.run == ("gossip",)
-    role = GossipRole(identity, pools, alone=alone, ends_with_leave=ends_with_leave, rng=assembly.rng)
+    kept_keys = None
+    if settings.admission.is_on:
+        from rostra.gossip.kept_keys import KeptKeys
+
+        kept_keys = KeptKeys(partial(ask_catalog, assembly))
+    role = GossipRole(identity, pools, alone=alone, ends_with_leave=ends_with_leave, rng=assembly.rng, kept_keys=kept_keys)
     assembly.wiring.handlers.add(gossip_pb2_grpc.add_GossipServiceServicer_to_server, role.servicer)
     assembly.parts.append(role)
 

@@ -11,6 +11,7 @@ from rostra.agent.config import Settings
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.config.settings import GossipTiming
 from rostra.common.access.modes import NODE_TAG
+from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
@@ -75,6 +76,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         tags=gossip_tags(settings, identity),
         timing=_timing(DEV if settings.dev else LAN, gossip.lan, join.reconnect_timeout_s),
         keys=(decode_key(gossip.encrypt),) if gossip.encrypt else (),
+        has_private_keys=_has_secrets_of_log(settings),
         verify_incoming=gossip.encrypt_verify_incoming,
         verify_outgoing=gossip.encrypt_verify_outgoing,
         admit=every(same_datacenter(identity.datacenter), from_networks(networks)),
@@ -106,6 +108,12 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         storage=_storage("wan", settings, data),
         place=Place(identity.datacenter, is_server=True, is_wan=True),
     )
+
+
+def _has_secrets_of_log(settings: Settings) -> bool:
+    """Only a verified server tells an epoch, so a holder of the gossip key cannot change this."""
+    papers = AdmissionFolder(settings.server.data_dir).read_papers() if settings.admission.is_on else None
+    return papers is not None and papers.epoch > 0
 
 
 def _timing(profile: Timing, keys: GossipTiming, reconnect_timeout_s: float) -> Timing:

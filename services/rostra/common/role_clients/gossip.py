@@ -40,12 +40,14 @@ class KeyAction(enum.Enum):
 
 
 class PoolStatus(Struct, frozen=True):
-    """The status of a pool on the asked node. ``settled``: its member list is complete."""
+    """The status of a pool on the asked node. ``settled``: its member list is complete. ``has_private_keys``: the log has
+    the keys of both pools."""
 
     port: int
     settled: bool
     encrypted: bool
     stats: Mapping[str, str]
+    has_private_keys: bool = False
 
 
 class GossipStatus(Struct, frozen=True):
@@ -145,7 +147,7 @@ class GossipClient:
             server=answer.server,
         )
         pools = {
-            _POOL_NAMES[one.pool]: PoolStatus(one.port, one.settled, one.encrypted, dict(one.stats))
+            _POOL_NAMES[one.pool]: PoolStatus(one.port, one.settled, one.encrypted, dict(one.stats), one.private_keys)
             for one in answer.pools
             if one.pool in _POOL_NAMES
         }

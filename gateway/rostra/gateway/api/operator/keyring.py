@@ -83,14 +83,18 @@ class KeyringEndpoints(Subject):
         return self._json(request, records)
 
     async def change(self, action: KeyAction, request: Request) -> Answer:
-        """A client agent changes the LAN pool itself. Then a server repeats that in the WAN pool."""
+        """A client agent changes the LAN pool itself. Then a server repeats that in the WAN pool. If the log has the keys, one
+        change is for both pools."""
         key, factor = _key(request.body), _relay_factor(request.parameters)
         if _local_only(request.parameters):
             raise HttpError(400, "Bad request: Invalid use of local-only: local-only can only be set for list requests")
         await self._require(_OPERATIONS[action], "Modifying keyring denied due to ACLs")
         gossip, catalog = self._backends.gossip, self._backends.catalog
-        if (await gossip.get_status()).identity.server:
-            await self._in_each(await self._pools(), lambda pool: gossip.change_key(action, key, pool, relay_factor=factor))
+        status = await gossip.get_status()
+        is_in_log = status.pools[LAN].has_private_keys
+        if status.identity.server or is_in_log:
+            pools = [LAN] if is_in_log else await self._pools()
+            await self._in_each(pools, lambda pool: gossip.change_key(action, key, pool, relay_factor=factor))
             return DONE
         try:
             await catalog.mirror_key_change(None)

@@ -81,3 +81,10 @@ async def test_a_client_of_older_servers_changes_nothing(world: World, monkeypat
     assert answer.status == 501
     assert "ask a server" in answer.text
     assert world.gossip.key_calls == []
+
+
+@pytest.mark.parametrize("is_server", [True, False])
+async def test_keys_in_the_log_are_changed_once_for_both_pools(world: World, is_server: bool) -> None:
+    world.gossip.has_private_keys, world.gossip.is_server = True, is_server
+    assert (await world.ask("POST", PATH, BODY)).status == 200
+    assert world.gossip.key_calls == [("install", KEY, "lan", 0)]

@@ -1,0 +1,56 @@
+"""The keyring operations of a cluster whose log has the gossip keys. The servers answer, and judge the token of the present task."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Final
+
+from grpc import aio
+
+from rostra.common.role_clients.gossip import WAN, KeyAction
+from rostra.common.role_clients.secrets import Follower, SecretsClient, SecretsStatus
+from rostra.errors import NotReady, RostraError
+from rostra.gossip.query_run import KeyringResult
+from rostra.gossip.wire.keyring import encode_key
+
+BEHIND: Final = "it has not fetched the keys yet"
+
+AskCatalog = Callable[[Callable[[aio.Channel], Awaitable[SecretsStatus]]], Awaitable[SecretsStatus]]
+
+
+class KeptKeys:
+    """``ask_catalog`` calls its argument with the channel to a catalog. Both pools have the same keys; ``pool`` chooses who is counted."""
+
+    def __init__(self, ask_catalog: AskCatalog) -> None:
+        self._ask_catalog = ask_catalog
+        self._changing = asyncio.Lock()  # a caller may change both pools at once; the second change then finds nothing to do
+
+    async def are_in_log(self) -> bool:
+        """For a node that has not fetched keys from the log yet. False if no server tells."""
+        try:
+            return (await self._status()).epoch > 0
+        except RostraError:
+            return False
+
+    async def list_keys(self, pool: str) -> KeyringResult:
+        """A member that has not followed the last step counts for no key."""
+        status = await self._status()
+        members, keys = _living(status, pool), [encode_key(key) for key in status.gossip_keys]
+        count = sum(member.has_keys for member in members)
+        return KeyringResult(len(members), count, {}, {}, dict.fromkeys(keys, count), dict.fromkeys(keys[:1], count))
+
+    async def change_key(self, action: KeyAction, key: bytes, pool: str) -> KeyringResult:
+        async with self._changing:
+            members = _living(await self._ask_catalog(lambda channel: SecretsClient(channel).change_key(action, key)), pool)
+        errors = {member.name: BEHIND for member in members if not member.has_keys}
+        return KeyringResult(len(members), len(members) - len(errors), errors, {}, {}, {})
+
+    async def _status(self) -> SecretsStatus:
+        return await self._ask_catalog(lambda channel: SecretsClient(channel).status())
+
+
+def _living(status: SecretsStatus, pool: str) -> Sequence[Follower]:
+    if not status.epoch:
+        raise NotReady(status.refusal)
+    return [each for each in status.followers if each.is_alive and (each.is_server or pool != WAN)]
