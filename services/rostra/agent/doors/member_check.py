@@ -102,7 +102,7 @@ class MemberCheck:
             if holder.is_removed:
                 refusals.report(path, "a member of the cluster", context)
                 error = PermissionDenied(REMOVED)
-            return await refuse(path, error, context)  # type: ignore[func-returns-value] # it raises
+            return await refuse(path, error, context)
 
         async def write_all(request: Any, context: Any) -> None:
             async with contextlib.aclosing(behaviour(request, context)) as messages:
@@ -115,8 +115,8 @@ class MemberCheck:
         async def stream(request: Any, context: Any) -> AsyncIterator[Any]:
             """Writes instead of yielding, so that the call also ends while its caller does not read."""
             await serve(write_all, request, context)
-            for nothing in ():  # the door takes a stream for a generator
-                yield nothing
+            return
+            yield  # the door takes a stream for a generator
 
         return with_behaviour(handler, unary, stream)
 
