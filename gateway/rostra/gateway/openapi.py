@@ -30,10 +30,11 @@ _REFUSALS: Final = {
 """The statuses that every route has."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
-    | {"seal"}
+    | {"seal", "revoke-invitation"}
 )
 _MANY: Final = frozenset({"tag", "node-meta"})
 DESCRIPTIONS: Final = {
+    "revoke-invitation": "Also revoke the invitation that the node came with.",
     "dc": "Datacenter. Default: that of the agent.",
     "stale": "Answer at once from this agent's view, even without a leader.",
     "consistent": "The leader confirms its leadership with a quorum first.",

@@ -1003,6 +1003,170 @@ class CreateInvitationResponse(_message.Message):
 Global___CreateInvitationResponse: _TypeAlias = CreateInvitationResponse  # noqa: Y015
 
 @_typing.final
+class ListAdmittedNodesRequest(_message.Message):
+    """ListAdmittedNodesRequest asks for all admitted nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListAdmittedNodesRequest: _TypeAlias = ListAdmittedNodesRequest  # noqa: Y015
+
+@_typing.final
+class ListAdmittedNodesResponse(_message.Message):
+    """ListAdmittedNodesResponse has the admitted nodes."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AdmittedNode]:
+        """In order of name."""
+
+    def __init__(
+        self,
+        *,
+        nodes: _abc.Iterable[Global___AdmittedNode] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListAdmittedNodesResponse: _TypeAlias = ListAdmittedNodesResponse  # noqa: Y015
+
+@_typing.final
+class AdmittedNode(_message.Message):
+    """AdmittedNode is a machine that belongs to the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    IS_SERVER_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    RENEWED_NS_FIELD_NUMBER: _builtins.int
+    INVITATION_ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The node name."""
+    is_server: _builtins.bool
+    """Whether it is a server."""
+    address: _builtins.str
+    """Its address in the catalog, or else the one from which it last reported; empty: unknown."""
+    renewed_ns: _builtins.int
+    """The date of its admission or last report, in nanoseconds since 1970; 0: unknown."""
+    invitation_id: _builtins.str
+    """Accessor ID of the invitation that it came with; empty: none, or unknown."""
+    state: _builtins.str
+    """Its status in gossip: alive, leaving, left or failed. absent: gossip does not list it. unverified: the member lacks the ID or the
+    address of the node in the catalog. unknown: the server cannot ask its gossip.
+    """
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        is_server: _builtins.bool = ...,
+        address: _builtins.str = ...,
+        renewed_ns: _builtins.int = ...,
+        invitation_id: _builtins.str = ...,
+        state: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "invitation_id", b"invitation_id", "is_server", b"is_server", "name", b"name", "renewed_ns", b"renewed_ns", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___AdmittedNode: _TypeAlias = AdmittedNode  # noqa: Y015
+
+@_typing.final
+class RemoveAdmittedNodeRequest(_message.Message):
+    """RemoveAdmittedNodeRequest names the node to remove."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    REVOKE_INVITATION_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """The node name, in any case."""
+    revoke_invitation: _builtins.bool
+    """Also revoke the invitation that it came with."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        name: _builtins.str = ...,
+        revoke_invitation: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "name", b"name", "revoke_invitation", b"revoke_invitation"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveAdmittedNodeRequest: _TypeAlias = RemoveAdmittedNodeRequest  # noqa: Y015
+
+@_typing.final
+class RemoveAdmittedNodeResponse(_message.Message):
+    """RemoveAdmittedNodeResponse says which secrets the machine had."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    WAS_ADMITTED_FIELD_NUMBER: _builtins.int
+    IS_SERVER_FIELD_NUMBER: _builtins.int
+    INVITATION_ID_FIELD_NUMBER: _builtins.int
+    IS_REVOKED_FIELD_NUMBER: _builtins.int
+    SERVICES_FIELD_NUMBER: _builtins.int
+    was_admitted: _builtins.bool
+    """Whether it had a record. Unset: only gossip knew it, as after an earlier removal."""
+    is_server: _builtins.bool
+    """Whether it was a server."""
+    invitation_id: _builtins.str
+    """Accessor ID of its invitation, if that could still admit a machine."""
+    is_revoked: _builtins.bool
+    """Whether this call has revoked that invitation."""
+    @_builtins.property
+    def services(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of its services, sorted."""
+
+    def __init__(
+        self,
+        *,
+        was_admitted: _builtins.bool = ...,
+        is_server: _builtins.bool = ...,
+        invitation_id: _builtins.str = ...,
+        is_revoked: _builtins.bool = ...,
+        services: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["invitation_id", b"invitation_id", "is_revoked", b"is_revoked", "is_server", b"is_server", "services", b"services", "was_admitted", b"was_admitted"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RemoveAdmittedNodeResponse: _TypeAlias = RemoveAdmittedNodeResponse  # noqa: Y015
+
+@_typing.final
 class CloneAclTokenRequest(_message.Message):
     """CloneAclTokenRequest makes a token like another one."""
 

@@ -70,6 +70,16 @@ class AclServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_acl__pb2.CreateInvitationRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_acl__pb2.CreateInvitationResponse.FromString,
                 _registered_method=True)
+        self.ListAdmittedNodes = channel.unary_unary(
+                '/rostra.v1.AclService/ListAdmittedNodes',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.FromString,
+                _registered_method=True)
+        self.RemoveAdmittedNode = channel.unary_unary(
+                '/rostra.v1.AclService/RemoveAdmittedNode',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeResponse.FromString,
+                _registered_method=True)
         self.DeleteAclRecord = channel.unary_unary(
                 '/rostra.v1.AclService/DeleteAclRecord',
                 request_serializer=rostra_dot_v1_dot_acl__pb2.DeleteAclRecordRequest.SerializeToString,
@@ -152,6 +162,21 @@ class AclServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListAdmittedNodes(self, request, context):
+        """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveAdmittedNode(self, request, context):
+        """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
+        if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeleteAclRecord(self, request, context):
         """DeleteAclRecord removes a record. An unknown one is no error. With an auth method go its binding rules and the tokens made by it.
         """
@@ -227,6 +252,16 @@ def add_AclServiceServicer_to_server(servicer, server):
                     servicer.CreateInvitation,
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.CreateInvitationRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_acl__pb2.CreateInvitationResponse.SerializeToString,
+            ),
+            'ListAdmittedNodes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListAdmittedNodes,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.SerializeToString,
+            ),
+            'RemoveAdmittedNode': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveAdmittedNode,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeResponse.SerializeToString,
             ),
             'DeleteAclRecord': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteAclRecord,
@@ -422,6 +457,60 @@ class AclService(object):
             '/rostra.v1.AclService/CreateInvitation',
             rostra_dot_v1_dot_acl__pb2.CreateInvitationRequest.SerializeToString,
             rostra_dot_v1_dot_acl__pb2.CreateInvitationResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListAdmittedNodes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/ListAdmittedNodes',
+            rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.ListAdmittedNodesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveAdmittedNode(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/RemoveAdmittedNode',
+            rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.RemoveAdmittedNodeResponse.FromString,
             options,
             channel_credentials,
             insecure,

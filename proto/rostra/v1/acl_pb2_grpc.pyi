@@ -53,6 +53,12 @@ class AclServiceStub:
     """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
     DeleteAclRecord revokes one.
     """
+    ListAdmittedNodes: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]
+    """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+    RemoveAdmittedNode: _grpc.UnaryUnaryMultiCallable[_acl_pb2.RemoveAdmittedNodeRequest, _acl_pb2.RemoveAdmittedNodeResponse]
+    """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
+    if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
+    """
     DeleteAclRecord: _grpc.UnaryUnaryMultiCallable[_acl_pb2.DeleteAclRecordRequest, _acl_pb2.DeleteAclRecordResponse]
     """DeleteAclRecord removes a record. An unknown one is no error. With an auth method go its binding rules and the tokens made by it."""
     GetAclRecord: _grpc.UnaryUnaryMultiCallable[_acl_pb2.GetAclRecordRequest, _acl_pb2.GetAclRecordResponse]
@@ -92,6 +98,12 @@ class AclServiceAsyncStub(AclServiceStub):
     CreateInvitation: _aio.UnaryUnaryMultiCallable[_acl_pb2.CreateInvitationRequest, _acl_pb2.CreateInvitationResponse]  # type: ignore[assignment]
     """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
     DeleteAclRecord revokes one.
+    """
+    ListAdmittedNodes: _aio.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]  # type: ignore[assignment]
+    """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+    RemoveAdmittedNode: _aio.UnaryUnaryMultiCallable[_acl_pb2.RemoveAdmittedNodeRequest, _acl_pb2.RemoveAdmittedNodeResponse]  # type: ignore[assignment]
+    """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
+    if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
     """
     DeleteAclRecord: _aio.UnaryUnaryMultiCallable[_acl_pb2.DeleteAclRecordRequest, _acl_pb2.DeleteAclRecordResponse]  # type: ignore[assignment]
     """DeleteAclRecord removes a record. An unknown one is no error. With an auth method go its binding rules and the tokens made by it."""
@@ -165,6 +177,24 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_acl_pb2.CreateInvitationResponse, _abc.Awaitable[_acl_pb2.CreateInvitationResponse]]:
         """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
         DeleteAclRecord revokes one.
+        """
+
+    @_abc_1.abstractmethod
+    def ListAdmittedNodes(
+        self,
+        request: _acl_pb2.ListAdmittedNodesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.ListAdmittedNodesResponse, _abc.Awaitable[_acl_pb2.ListAdmittedNodesResponse]]:
+        """ListAdmittedNodes returns the nodes of a cluster that admits them, in order of name."""
+
+    @_abc_1.abstractmethod
+    def RemoveAdmittedNode(
+        self,
+        request: _acl_pb2.RemoveAdmittedNodeRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.RemoveAdmittedNodeResponse, _abc.Awaitable[_acl_pb2.RemoveAdmittedNodeResponse]]:
+        """RemoveAdmittedNode takes a node out of Raft, the catalog and gossip, and deletes its token. It may be repeated. It fails with NOT_FOUND
+        if neither a record nor a member of gossip has the name. It changes nothing if the other servers would have no quorum.
         """
 
     @_abc_1.abstractmethod

@@ -77,6 +77,7 @@ BACKUP_INTERVAL: Final = Gauge(
 )
 BACKUP_FAILURES: Final = Counter("rostra_backup_failures", "Attempts at a scheduled backup that failed")
 RECONCILIATIONS: Final = Counter("rostra_catalog_duty_commands", "Commands that reconciling proposed", ["kind"])
+ENDED_MEMBERS: Final = Counter("rostra_admission_removals", "Admitted nodes that were removed, or whose credential expired", ["reason"])
 
 STATE_MACHINE: Final = ConsulMetrics(
     {

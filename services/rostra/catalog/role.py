@@ -17,11 +17,14 @@ from rostra.catalog.acl.replica import AccessReplica
 from rostra.catalog.acl.replication_servicer import AclReplicationServicer
 from rostra.catalog.acl.servicer import AclServicer
 from rostra.catalog.admission.admissions import Admissions, AdmissionSettings, check_renewal
+from rostra.catalog.admission.members import Members
 from rostra.catalog.admission.reports import Reports
+from rostra.catalog.admission.roll_call import RollCall
 from rostra.catalog.admission.secrets import SecretsKeeper, SecretsSettings
 from rostra.catalog.admission.servicer import SecretsServicer
 from rostra.catalog.backup.announcer import announce
 from rostra.catalog.backup.servicer import SnapshotServicer
+from rostra.catalog.cluster.admitted import fits, is_admitted_server
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.cluster.leader_loop import LeaderLoop
 from rostra.catalog.cluster.member_tracker import MemberTracker
@@ -182,7 +185,8 @@ class CatalogRole:
 
     def _build_cluster(self) -> None:
         identity, gossip, rng = self._identity, self._gossip, self._rng
-        self.members = MemberTracker(gossip, rng)
+        is_open = self._settings.admission is None
+        self.members = MemberTracker(gossip, rng, lambda member: is_open or fits(self.driver.state.store, member))
         self.missing_nodes = MissingNodes(
             datacenter=identity.datacenter, gossip=gossip, members=self.members, leadership=self.leadership, driver=self.driver, rng=rng
         )
@@ -202,6 +206,7 @@ class CatalogRole:
             leadership=self.leadership,
             settings=lambda: self.driver.state.autopilot or self._settings.autopilot,
             heartbeat_s=self._settings.heartbeat_s,
+            may_join=lambda name: is_open or is_admitted_server(self.driver.state.store, name),
         )
 
     def _build_parts(self) -> None:
@@ -251,13 +256,15 @@ class CatalogRole:
         self.replica: AccessReplica | None = None
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
+        members = Members(parts, self.members, self._consensus, self._gossip) if admission is not None else None
+        self.roll_call = RollCall(parts, self.members, admission.credential_lifetime_ns) if admission is not None else None
         self.admissions = Admissions(parts, self.members, self._consensus, admission) if admission is not None else None
         self.reports = Reports(parts, self.members) if admission is not None else None
         secrets = self._settings.secrets
         self.secrets = SecretsKeeper(parts, self.members, self._consensus, self._gossip, secrets) if secrets is not None else None
         if access is not None:
             self.access_leader = AccessLeader(parts, access)
-            self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions)
+            self.acl_servicer = AclServicer(parts, access, self.access_leader, admissions=self.admissions, members=members)
             self.replica = AccessReplica(parts, access.replica) if access.replica is not None else None
             return
         around = Surroundings(
@@ -334,6 +341,8 @@ class CatalogRole:
                     tasks.create_task(self._back_up(), name="catalog: scheduled backups")
                     if self.access_leader is not None:
                         tasks.create_task(self.access_leader.run(), name="catalog: access control")
+                    if self.roll_call is not None:
+                        tasks.create_task(self.roll_call.run(), name="catalog: roll call")
                     if self.admissions is not None:
                         tasks.create_task(self.admissions.keep_own_token(), name="catalog: token of this node")
                     if self.secrets is not None:

@@ -90,6 +90,8 @@ CLIENTS = {
     "members": "List the members of the cluster",
     "monitor": "Show an agent's log as it is written",
     "move diff": "Compare two clusters or snapshots, of Consul or rostra",
+    "node list": "List the nodes that a secure cluster has admitted",
+    "node remove": "Remove a node from a secure cluster for good",
     "operator autopilot get-config": "Show the autopilot settings",
     "operator autopilot set-config": "Change the autopilot settings",
     "operator autopilot state": "Show the health of the servers",
@@ -243,7 +245,7 @@ def function_of(command: str) -> Callable[[Sequence[str]], int]:
     """The function that runs a command of ``COMMANDS``: ``run`` in the command's module. The short commands of a group share a module:
     ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
-    is_shared = words[0] in ("catalog", "operator", "query", "services") or (words[0], len(words)) in (("acl", 3), ("invite", 2))
+    is_shared = words[0] in ("catalog", "node", "operator", "query", "services") or (words[0], len(words)) in (("acl", 3), ("invite", 2))
     if words[0] == "rotate" and words[1] != "token":
         is_shared = True
     verb = f"_{words.pop()}" if is_shared else ""

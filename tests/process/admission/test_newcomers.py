@@ -83,7 +83,9 @@ def test_a_client_joins_once_works_with_its_token_and_is_removed(site: Site, fir
     assert f"{invitation_id}  clients  1 of 1" in first.cli("invite", "list")
     assert eventually(lambda: audited(site, "client"), SOON_S)[0] == (invitation_id, "applied")
     assert "used up" in site.machine("second").start(f"-invite={made.stdout}").refusal()
-    assert "a living node has the name CLIENT" in site.machine("CLIENT").start(f"-invite={first.invite(Server=True)}").refusal()
+    namesake = site.machine("CLIENT").start(f"-invite={first.invite(Server=True)}")
+    eventually(lambda: "a living node has the name CLIENT" in namesake.output, SOON_S, "the namesake waits")
+    namesake.kill()
 
     # Neither the file nor the flag is needed again.
     (tmp_path / "invitation").unlink()

@@ -98,9 +98,9 @@ class World:
         self.task = asyncio.create_task(self.role.run())
 
     async def show_issuer(self) -> None:
-        """Gossip shows a server that admits, and this one has stored its own token."""
-        self.gossip.change(member("issuer", server=True, admit="8303:"))
-        await self.until(lambda: "issuer" in self.role.driver.state.store.nodes and self.role.access.is_secret(ADMISSION.own_secret))
+        """Gossip shows that this server admits, and it has stored its own token."""
+        self.gossip.change(member(IDENTITY.name, server=True, id=IDENTITY.id, admit="8303:"))
+        await self.until(lambda: IDENTITY.name in self.role.members.members and self.role.access.is_secret(ADMISSION.own_secret))
 
     async def until(self, condition: Callable[[], bool], timeout_s: float = 20.0) -> None:
         """Also ends with the error of the catalog, if that fails."""

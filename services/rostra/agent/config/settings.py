@@ -407,6 +407,7 @@ class Admission(Group, frozen=True):
     invite: str
     """Also the content of ``invite_file``."""
     certificate_lifetime_s: float
+    credential_lifetime_s: float
     dns_san: tuple[str, ...]
     ip_san: tuple[str, ...]
     issues: bool = False

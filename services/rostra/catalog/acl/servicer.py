@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from grpc import aio
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from rostra.catalog.acl import read_only
 from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
@@ -23,6 +23,7 @@ from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
 from rostra.catalog.acl.writes import AccessWriter
 from rostra.catalog.admission.admissions import Admissions
+from rostra.catalog.admission.members import Members
 from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.access_control import AccessSettings
@@ -53,7 +54,8 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
-from rostra.common.model.access_rules import check_access_record, check_lookup, is_uuid
+from rostra.common.model.access_rules import check_access_record, check_lookup, is_identity, is_uuid
+from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_access import (
@@ -69,6 +71,7 @@ from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
 
@@ -88,9 +91,11 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         access_leader: AccessLeader,
         clock_ns: Callable[[], int] = time.time_ns,
         admissions: Admissions | None = None,
+        members: Members | None = None,
     ) -> None:
         super().__init__(parts)
         self._admissions = admissions
+        self._members = members
         self.primary = PrimaryWrites(parts, settings.replica)
         self._settings = settings
         self._node_name = parts.identity.name
@@ -179,6 +184,32 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         )
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
+        await self._require(Level.READ, request.header)
+        listed = await (await self._fresh_members(request.header)).listed()
+        return acl_pb2.ListAdmittedNodesResponse(nodes=[acl_pb2.AdmittedNode(**asdict(each)) async for each in in_slices(listed)])
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def RemoveAdmittedNode(self, request: acl_pb2.RemoveAdmittedNodeRequest, context: Any) -> acl_pb2.RemoveAdmittedNodeResponse:
+        caller = await self._require(Level.WRITE, request.header)
+        members = await self._fresh_members(request.header)
+        if not is_identity(request.name):
+            raise BadRequest("the name of an admitted node has only letters, digits, and inner . - _", field="name")
+
+        async def there(channel: aio.Channel) -> Any:
+            return await answer_of(acl_pb2_grpc.AclServiceStub(channel).RemoveAdmittedNode(request, timeout=HOLD_S))
+
+        with self._audit.record(Change("remove", "node", request.name), request.header.request_id) as recording:
+            answer: acl_pb2.RemoveAdmittedNodeResponse
+            if request.name.lower() == self._node_name.lower():
+                answer = await self._leader.ask(members.step_aside, there)
+            else:
+                done = await members.remove(request.name, revokes=request.revoke_invitation, author=client_author(caller.accessor_id))
+                answer = acl_pb2.RemoveAdmittedNodeResponse(**asdict(done))
+            recording.outcome = CommandOutcome(self._state.applied_index)
+        return answer
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     @in_primary(acl_pb2_grpc.AclServiceStub)
     async def DeleteAclRecord(self, request: acl_pb2.DeleteAclRecordRequest, context: Any) -> acl_pb2.DeleteAclRecordResponse:
         kind, header = access_kind_from_proto(request.kind), request.header
@@ -190,6 +221,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 raise BadRequest("Deletion of the request's authorization token is not permitted", field="id")
             if self._tables.tokens.find(digest(request.id)) is not None and self._tables.tokens.get(request.id.lower()) is None:
                 raise BadRequest("This is the SecretID of a token, not its AccessorID", field="id")
+            if self._members is not None:
+                self._members.refuse_deletion(request.id)
         elif kind is AccessKind.POLICY and request.id == READ_ONLY_POLICY:
             raise BadRequest(f"Delete operation not permitted on the {read_only.NAME} policy", field="id")
         elif kind is not AccessKind.AUTH_METHOD:
@@ -272,6 +305,12 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
                 caller.require(Resource.ACL, level)
         caller.require(Resource.ACL, level)
         return caller
+
+    async def _fresh_members(self, header: common_pb2.RequestHeader) -> Members:
+        if self._members is None:
+            raise Conflict("this cluster has no admitted nodes: it began neither with -init nor with rostra init")
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
+        return self._members
 
     async def _wait(self, options: common_pb2.ReadOptions, header: common_pb2.RequestHeader) -> tuple[common_pb2.ReadMeta, Caller]:
         """Waits until the state is fresh, and for a blocking query until access control has changed. The caller needs acl:read."""

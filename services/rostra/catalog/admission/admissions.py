@@ -16,7 +16,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, membership_of
+from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, is_admitted_server, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
@@ -72,6 +72,7 @@ class AdmissionSettings(Struct, frozen=True, kw_only=True):
     own_secret: str
     heritage: Callable[[], Heritage]
     own_key: bytes = b""
+    credential_lifetime_ns: int = 30 * 86400 * SECOND_NS
 
 
 async def check_renewal(parts: CatalogParts, node: str, secret: str) -> None:
@@ -131,9 +132,10 @@ class Admissions:
 
     def servers(self) -> Sequence[Member]:
         """Some living servers that admit. Raises ``NotReady`` if gossip does not answer."""
-        datacenter = self._parts.identity.datacenter
+        own = self._parts.identity
         alive = (each for each in self._members.members.values() if each.status is MemberStatus.ALIVE)
-        servers = [each for each in alive if is_server(each.tags, datacenter) and issuer_of(each)]
+        servers = [each for each in alive if is_server(each.tags, own.datacenter) and issuer_of(each)]
+        servers = [each for each in servers if each.name == own.name or is_admitted_server(self._store, each.name)]
         if not servers or not self._members.is_current:
             raise NotReady("this server's gossip has not named the members yet")
         return servers[:MAX_ADDRESSES]

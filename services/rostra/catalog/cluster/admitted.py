@@ -7,7 +7,10 @@ from typing import Final
 from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import Membership, Token
-from rostra.common.model.catalog import CONSUL_SERVICE
+from rostra.common.model.addresses import same_host
+from rostra.common.model.catalog import CONSUL_SERVICE, Node
+from rostra.common.model.members import Member
+from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 
 BY_AUTHORITY: Final = "admitted with the authority's key"
 BY_INVITATION: Final = "admitted with invitation "
@@ -28,5 +31,27 @@ def membership_of(store: Store, record: Token) -> Membership:
 
 def is_admitted_server(store: Store, name: str) -> bool:
     """Whether the name is that of a server's record."""
-    record = store.access.member(name)
+    record = store.access.tokens.get(store.access.tokens.members.get(fold(name), ""))
     return record is not None and membership_of(store, record).is_server
+
+
+def fits(store: Store, member: Member) -> bool:
+    """Whether the leader believes the member: it has the name of a record, and the ID and the address that the node's agent registered."""
+    node = store.nodes.get(fold(member.name))
+    return node is not None and _describes(node, member) and _has_record(store, member)
+
+
+def is_stranger(store: Store, member: Member) -> bool:
+    """Whether the member contradicts the catalog. One that only lacks its node does not."""
+    node = store.nodes.get(fold(member.name))
+    return not _has_record(store, member) or (node is not None and not _describes(node, member))
+
+
+def _describes(node: Node, member: Member) -> bool:
+    return (node.name, fold(node.id)) == (member.name, fold(member.tags.get("id", ""))) and same_host(node.address, member.address)
+
+
+def _has_record(store: Store, member: Member) -> bool:
+    if member.tags.get(ROLE_TAG) == SERVER_ROLE:
+        return is_admitted_server(store, member.name)
+    return fold(member.name) in store.access.tokens.members

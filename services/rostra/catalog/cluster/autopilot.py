@@ -1,6 +1,7 @@
 """Keeps the Raft members equal to the servers in gossip, one change at a time (docs/guides/operate/servers.md).
 
-- A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter.
+- A server that gossip shows alive becomes a learner. After it has been stable for some time, it becomes a voter. In a cluster that admits
+  its nodes, it needs the record of a server.
 - A server is removed only if Raft has lost contact with it *and* gossip says that it left or failed. A server that gossip does not know
   counts as failed when its time for rejoining is over (``absences``).
 - A failed server may return. So it stays if fewer than ``KEEP_VOTERS`` voters, or fewer than the configured quorum, would remain.
@@ -116,7 +117,7 @@ def decide(seen: Situation, settings: AutopilotConfiguration) -> Change | None:
             former = next((each for each in members if each.voter and each.node_id == learner.node_id), None)
             if former is None:
                 return Change(ChangeKind.PROMOTE, learner, "stable")
-            if _lost(former):
+            if is_lost(former):
                 return Change(ChangeKind.REMOVE, former, "its node has another store")
     change = _found_by_gossip(seen)
     if change is not None:
@@ -146,7 +147,7 @@ def _found_by_gossip(seen: Situation) -> Change | None:
                 return Change(ChangeKind.ADD, found, "found by gossip")
         elif len(known) == 1 and (known[0].address, known[0].node_name) != (address, server.name):
             return Change(ChangeKind.MOVE, replace(known[0], address=address, node_name=server.name), address)
-        elif len(known) == 1 and node_id != seen.configuration.leader_id and _lost(known[0]):
+        elif len(known) == 1 and node_id != seen.configuration.leader_id and is_lost(known[0]):
             return Change(ChangeKind.LOOK, found, "gossip shows it alive, and raft does not hear it")
     return None
 
@@ -156,7 +157,7 @@ def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None
     voters = sum(member.voter for member in members)
     for member in members:
         server = seen.servers.get(member.node_id)
-        if member.node_id == seen.configuration.leader_id or not _lost(member):
+        if member.node_id == seen.configuration.leader_id or not is_lost(member):
             continue
         remaining = voters - member.voter
         if server is not None and server.status is MemberStatus.LEFT and remaining >= 1:
@@ -167,7 +168,8 @@ def _removal(seen: Situation, settings: AutopilotConfiguration) -> Change | None
     return None
 
 
-def _lost(member: RaftMember) -> bool:
+def is_lost(member: RaftMember) -> bool:
+    """Whether the leader has not heard the member for ``LOST_AFTER_S``."""
     return member.last_contact_ms is None or member.last_contact_ms > LOST_AFTER_S * 1000
 
 
@@ -217,8 +219,11 @@ class Autopilot:
         leadership: LeadershipWatch,
         settings: Callable[[], AutopilotConfiguration],
         heartbeat_s: float,
+        may_join: Callable[[str], bool] = lambda name: True,
     ) -> None:
-        """``heartbeat_s``: a healthy server may be silent for this long if there are no writes."""
+        """``heartbeat_s``: a healthy server may be silent for this long if there are no writes. ``may_join``: whether the server with
+        this name may become a member of Raft."""
+        self._may_join = may_join
         self._consensus = consensus
         self._datacenter = datacenter
         self._members = members
@@ -247,10 +252,12 @@ class Autopilot:
         configuration = await self._consensus.get_configuration(timeout_s=1.0)
         if not self._leadership.current.is_leader:
             raise NotLeader
-        return self._report(configuration, servers_by_id(self._servers(), configuration))
+        return self._report(configuration, servers_by_id(self._servers(configuration), configuration))
 
-    def _servers(self) -> list[Member]:
-        return [member for member in self._members.ever_seen.values() if is_server(member.tags, self._datacenter)]
+    def _servers(self, configuration: Configuration) -> list[Member]:
+        known = {(member.node_name, member.node_id) for member in configuration.members}
+        servers = (member for member in self._members.ever_seen.values() if is_server(member.tags, self._datacenter))
+        return [each for each in servers if (each.name, each.tags.get("id")) in known or self._may_join(each.name)]
 
     def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:
         known, leadership = servers if self._members.is_current else None, self._leadership.current
@@ -272,7 +279,7 @@ class Autopilot:
         except RostraError:
             metrics.show_autopilot(None)
             raise
-        listed = self._servers()
+        listed = self._servers(configuration)
         servers = servers_by_id(listed, configuration)
         leaving = self._departures.look(configuration, servers, now)
         overdue = self._overdue(configuration, listed, now)
@@ -313,7 +320,7 @@ class Autopilot:
         for member in configuration.members:
             server = servers.get(member.node_id)
             alive = server is not None and server.status is MemberStatus.ALIVE
-            if alive and not _lost(member):
+            if alive and not is_lost(member):
                 self._stable_since.setdefault(store_of(member), now)
             else:
                 self._stable_since.pop(store_of(member), None)

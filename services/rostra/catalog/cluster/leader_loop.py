@@ -164,15 +164,16 @@ class LeaderLoop:
 
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
+        believes = self._members.believes
         for first in range(0, max(1, len(members)), SLICE):
             changes += reconcile(
                 self._driver.state.store,
-                members[first : first + SLICE],
-                reaped if first == 0 else {},
+                filter(believes, members[first : first + SLICE]),
+                {name: each for name, each in reaped.items() if believes(each)} if first == 0 else {},
                 datacenter=self._identity.datacenter,
                 own_name=self._identity.name,
                 settled=self._members.settled,
-                named=self._members.named,
+                named=self._members.believed,
             )
             await asyncio.sleep(0)
         return changes

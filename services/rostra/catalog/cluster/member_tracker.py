@@ -7,7 +7,7 @@ import contextlib
 import logging
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from rostra.catalog.store.store import fold
@@ -31,9 +31,10 @@ class MemberTracker:
 
     ``members`` is the last list, which may be out of date unless ``is_current``. ``reaped`` has the members that were reaped while this
     process watched, and did not return. ``settled`` is False while gossip is unreachable. ``take_changes`` returns what changed since its
-    last call. ``events`` counts what gossip has sent."""
+    last call. ``events`` counts what gossip has sent. ``believes`` says whether a member counts for the catalog."""
 
-    def __init__(self, gossip: GossipClient, rng: random.Random) -> None:
+    def __init__(self, gossip: GossipClient, rng: random.Random, believes: Callable[[Member], bool] = lambda member: True) -> None:
+        self.believes = believes
         self.settled = False
         self.events = 0
         self.changed = asyncio.Event()
@@ -81,6 +82,10 @@ class MemberTracker:
         """The members of this name, compared without case as the catalog does."""
         key = fold(name)
         return [self._members[each] for each in (key, *self._spellings.get(key, ())) if each in self._members]
+
+    def believed(self, name: str) -> list[Member]:
+        """Those of ``named`` that count for the catalog."""
+        return list(filter(self.believes, self.named(name)))
 
     def take_changes(self) -> tuple[set[str], bool]:
         """The names that changed since the last call, and whether the whole list may have changed."""

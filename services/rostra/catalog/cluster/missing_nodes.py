@@ -85,7 +85,7 @@ class MissingNodes:
     def _needs_care(self, node: Node) -> bool:
         """Whether the node is missing, and not yet both critical and listed by gossip."""
         store, namesakes = self._driver.state.store, self._members.named(node.name)
-        if not is_missing(store, node, namesakes, self._datacenter):
+        if not is_missing(store, node, filter(self._members.believes, namesakes), self._datacenter):
             return False
         return not is_critical(store, node) or not (namesakes or node.name in self._members.reaped)
 

@@ -63,14 +63,17 @@ class AccessTable(Table[str, R]):
 
 class TokenTable(AccessTable[Token]):
     """Tokens by folded accessor ID, also by the digest of their secret and in order of expiration. ``by_auth_method`` counts those of each
-    auth method; the name of other tokens is empty."""
+    auth method; the name of other tokens is empty. ``members`` has the keys of the records of admitted nodes by the node's name in lower
+    case, and ``member_changes`` counts their changes."""
 
-    __slots__ = ("_expirations", "by_auth_method")
+    __slots__ = ("_expirations", "by_auth_method", "member_changes", "members")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__(journal, lambda token: digest(token.secret_id))
         self._expirations: SortedList[tuple[int, str]] = SortedList()
         self.by_auth_method: Counter[str] = Counter()
+        self.members: dict[str, str] = {}
+        self.member_changes = 0
 
     def set(self, key: str, record: Token | None) -> None:
         """Stores the token under its folded accessor ID. None removes it."""
@@ -82,6 +85,12 @@ class TokenTable(AccessTable[Token]):
         for token, number in ((old, -1), (record, 1)):
             if token is not None:
                 self.by_auth_method[token.auth_method] += number
+                if token.node_identities and (name := member_name(token).lower()):
+                    self.member_changes += 1
+                    if number < 0:
+                        self.members.pop(name, None)
+                    else:
+                        self.members[name] = key
         super().set(key, record)
 
     @property

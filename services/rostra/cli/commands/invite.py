@@ -6,13 +6,14 @@ import json
 from collections.abc import Sequence
 
 from rostra.cli import exits
+from rostra.cli.commands.node import FORBIDDEN, what_remains
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import complain, print_json, print_line, print_table
 from rostra.common.model.admission import node_accessor
 from rostra.errors import BadRequest, NotFound
 
-FORBIDDEN = 403
+NOT_IMPLEMENTED = 501
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -61,7 +62,7 @@ def run_revoke(arguments: Sequence[str]) -> int:
         """
         Revokes the invitation with this ID. The machines that it has admitted stay.
 
-        With -node, deletes the token of that client instead. It can then neither read nor write, and its certificate is not renewed.
+        With -node, removes that client instead, as "rostra node remove -keep-gossip-key" does.
         """,
         arguments="[ID]",
         arguments_max=1,
@@ -83,8 +84,13 @@ def run_revoke(arguments: Sequence[str]) -> int:
         raise NotFound(f"No admitted node has the name {options.node}")
     node = api.get(path_of("catalog", "node", options.node), "reading the node", dict)
     if "consul" in (node.get("Services") or {}):
-        raise BadRequest(f"{options.node} is a server: it has the key of the authority, which cannot be taken back", field="node")
-    api.change("DELETE", path, "deleting the token of the node")
+        raise BadRequest(f"{options.node} is a server: remove it with rostra node remove", field="node")
+    removal = api.ask("DELETE", path_of("acl", "node", options.node), "removing the node", accepted=(OK, NOT_FOUND, NOT_IMPLEMENTED))
+    if removal.status == OK:
+        for line in what_remains(json.loads(removal.body)):
+            complain(line)
+    else:  # the agent or the server has version 0.3
+        api.change("DELETE", path, "deleting the token of the node")
     print_line(f"Revoked the token of {options.node}")
     return exits.OK
 

@@ -30,6 +30,27 @@ class Issuer(NamedTuple):
     authority: str
 
 
+class AdmittedNode(Struct, frozen=True):
+    """A node in a list. The fields are described at ``AdmittedNode`` in acl.proto."""
+
+    name: str
+    is_server: bool
+    address: str
+    renewed_ns: int
+    invitation_id: str
+    state: str
+
+
+class NodeRemoval(Struct, frozen=True):
+    """What the removal of a node has found. The fields are described at ``RemoveAdmittedNodeResponse`` in acl.proto."""
+
+    was_admitted: bool
+    is_server: bool
+    invitation_id: str
+    is_revoked: bool
+    services: tuple[str, ...]
+
+
 class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
     """The secrets that the servers share, which is all that a new one needs. Certificates and keys are in PEM. The fields are described
     at ``ClusterSecrets`` in command.proto. ``epoch`` is 0 until the log has them."""

@@ -41,6 +41,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "A second machine claims the name or the ID of a living node.",
         "Give the second machine its own -node name. If its data folder is a copy, empty it.",
     ),
+    "stranger": Kind(
+        "identity",
+        False,
+        "A member of gossip is no admitted node, and has the gossip key.",
+        "Change the key with rostra rotate gossip-key. If the machine belongs here, admit it again.",
+    ),
     "other_cluster": Kind(
         "identity",
         True,

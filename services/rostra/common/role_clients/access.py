@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from rostra.common.access.proto import question_to_proto, verdict_from_proto
 from rostra.common.access.questions import Question, Verdict
 from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, Expansion, Invitation, Policy, Replication, Role, Token
+from rostra.common.model.admission import AdmittedNode, NodeRemoval
 from rostra.common.model.proto_access import (
     access_record_from_proto,
     access_record_to_proto,
@@ -92,6 +93,17 @@ class AccessClient(ServerClient):
         request = acl_pb2.CreateInvitationRequest(for_servers=terms.for_servers, max_uses=terms.max_uses, ttl_ns=ttl_ns)
         answer = await self._call("CreateInvitation", request, Repeat.NEVER)
         return token_from_proto(answer.token), answer.text
+
+    async def admitted_nodes(self) -> Sequence[AdmittedNode]:
+        """The nodes of a cluster that admits them, in order of name."""
+        nodes = (await self._call("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest())).nodes
+        return [AdmittedNode(*(getattr(each, name) for name in AdmittedNode.__struct_fields__)) async for each in in_slices(nodes)]
+
+    async def remove_node(self, name: str, *, revoke_invitation: bool = False) -> NodeRemoval:
+        """Removes an admitted node. Raises ``NotFound``, and ``Conflict`` if the other servers would have no quorum."""
+        request = acl_pb2.RemoveAdmittedNodeRequest(name=name, revoke_invitation=revoke_invitation)
+        done = await self._call("RemoveAdmittedNode", request, Repeat.NEVER)
+        return NodeRemoval(done.was_admitted, done.is_server, done.invitation_id, done.is_revoked, tuple(done.services))
 
     async def delete(self, kind: AccessKind, record_id: str) -> int:
         """Removes a record. An unknown one is no error. Returns the log index."""

@@ -251,6 +251,8 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "SetAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
         "CloneAclToken": _everywhere(Token("acl:write"), "PUT /v1/acl/token/*", WRITE),
         "CreateInvitation": _everywhere(Token("acl:write"), "PUT /v1/acl/invitation", WRITE),
+        "ListAdmittedNodes": _everywhere(Token("acl:read"), "GET /v1/acl/nodes", READ),
+        "RemoveAdmittedNode": _everywhere(Token("acl:write"), "DELETE /v1/acl/node/*", WRITE),
         "DeleteAclRecord": _everywhere(Token("acl:write"), BY_REQUEST, WRITE),
     },
     "rostra.v1.AclReplicationService": {

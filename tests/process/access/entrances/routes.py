@@ -81,6 +81,8 @@ PUT /v1/operator/secrets/authority
 PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor
+GET /v1/acl/nodes
+DELETE /v1/acl/node/nobody
 DELETE /v1/acl/token/$accessor
 GET /v1/acl/policy/$policy
 GET /v1/acl/policy/name/canary-2

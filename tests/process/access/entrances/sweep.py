@@ -21,6 +21,7 @@ ADMITTED: Final = (
     b"this cluster has no invitations",
     b"no invitation has this ID",
     b"this cluster does not keep its secrets",
+    b"this cluster has no admitted nodes",
     b"a client is not in the WAN pool",
     b"it did not answer in time",
 )

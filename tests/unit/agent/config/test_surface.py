@@ -104,6 +104,7 @@ ON_ETCD = dict.fromkeys(("ca_file", "cert_file", "key_file", "user", "password_f
 """The ``etcd`` block: each of its settings is tried beside the others."""
 
 SPECIAL: dict[str, Any] = {
+    "credential_lifetime": "200h",
     "node_id": "0a0b0c0d-0000-4000-8000-000000000001",
     "node_meta": {"rack": "r1"},
     "service": {"name": "web"},

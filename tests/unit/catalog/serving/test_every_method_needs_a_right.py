@@ -129,6 +129,8 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "RestoreSnapshot": {"header": {}},
     "SetAclRecord": {"record": {"policy": {"name": "new"}}, "create": True},
     "CreateInvitation": {},
+    "ListAdmittedNodes": {},
+    "RemoveAdmittedNode": {"name": "nobody"},
     "CloneAclToken": {"accessor_id": TOKEN},
     "DeleteAclRecord": {"kind": acl_pb2.ACL_KIND_POLICY, "id": POLICY},
     "GetAclRecord": {"kind": acl_pb2.ACL_KIND_ROLE, "id": ROLE},
@@ -193,7 +195,7 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
             assert not shows(refused)
     assert world.role.driver.state.applied_index == before
     assert not world.gossip.user_events
-    if method == "CreateInvitation" or "Maintenance" in method:  # see test_admissions.py and test_maintenance_service.py
+    if method == "CreateInvitation" or "Admitted" in method or "Maintenance" in method:  # these have tests of their own
         return
     if method in ("BeginSecretChange", "ChangeGossipKey"):  # see test_secrets.py
         return

@@ -3,6 +3,7 @@
 ``acl``        the endpoints of ``/v1/acl`` for records
 ``requests``   from a body to a record; ``records`` is the JSON of records
 ``invitations`` invitations for new machines
+``nodes``      the admitted nodes
 ``logins``     login and logout
 ``questions``  what a token may do, and why
 ``templates``  templated policies
@@ -11,6 +12,7 @@
 from rostra.gateway.api.acl.acl import AclEndpoints
 from rostra.gateway.api.acl.invitations import InvitationEndpoints
 from rostra.gateway.api.acl.logins import LoginEndpoints
+from rostra.gateway.api.acl.nodes import NodeEndpoints
 from rostra.gateway.api.acl.questions import QuestionEndpoints
 from rostra.gateway.api.acl.templates import TemplateEndpoints
 from rostra.gateway.api.base.route import Route, Table
@@ -25,6 +27,7 @@ def routes(context: Context, table: Table) -> list[Route]:
         AclEndpoints(context, api),
         LoginEndpoints(context, api),
         InvitationEndpoints(context, api),
+        NodeEndpoints(context, api),
         TemplateEndpoints(context, api),
     )
     return [*(route for subject in subjects for route in subject.routes()), *QuestionEndpoints(context, api).routes(table)]

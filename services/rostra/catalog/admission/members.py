@@ -1,0 +1,129 @@
+"""Lists the admitted nodes, and removes one (docs/design/admission.md#members)."""
+
+from __future__ import annotations
+
+import logging
+import time
+from contextlib import suppress
+from typing import NoReturn
+
+from rostra.catalog import metrics
+from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
+from rostra.catalog.cluster.autopilot import is_lost
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.core.results import CommandOutcome
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.store.access_tables import member_name
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.access import AccessKind, Membership, RemoveAccess, Token
+from rostra.common.model.admission import AdmittedNode, NodeRemoval
+from rostra.common.model.authors import Author
+from rostra.common.model.catalog import CONSUL_SERVICE, Deregistration
+from rostra.common.model.members import MemberStatus
+from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.common.rpc.time_slices import in_slices
+from rostra.errors import Conflict, NotFound, NotLeader, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+
+class Members:
+    """Checks no rights. The caller must have waited for a fresh state."""
+
+    def __init__(self, parts: CatalogParts, tracker: MemberTracker, consensus: ConsensusClient, gossip: GossipClient) -> None:
+        self._parts = parts
+        self._tracker = tracker
+        self._consensus = consensus
+        self._gossip = gossip
+
+    async def listed(self) -> list[AdmittedNode]:
+        """In order of name."""
+        names = sorted(self._store.access.tokens.members)
+        return [self._shown(record) async for name in in_slices(names) if (record := self._store.access.member(name)) is not None]
+
+    async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
+        """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""
+        record = self._store.access.member(name)
+        if record is None and not self._tracker.named(name):
+            raise NotFound("no admitted node and no member of gossip has this name")
+        known = Membership() if record is None else membership_of(self._store, record)
+        services = sorted({each.name for each in self._store.services_on(fold(name))} - {CONSUL_SERVICE}) if record is not None else []
+        is_server = await self._leave_raft(name) or known.is_server
+        invited = self._store.access.tokens.get(known.invitation_id)
+        is_valid = invited is not None and _admits(invited)
+        if revokes and is_valid:
+            await self._write(RemoveAccess(AccessKind.TOKEN, known.invitation_id), author)
+        if record is not None:
+            await self._write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), author)
+            metrics.ENDED_MEMBERS.labels("removed").inc()
+            log.info("removed a node", extra={"node": member_name(record)})
+            await self._write(Deregistration(name), author)
+        for member in self._tracker.named(name):
+            with suppress(RostraError):  # nobody believes the member any more, and a running one refutes this anyway
+                await self._gossip.force_leave(member.name)
+        return NodeRemoval(record is not None, is_server, known.invitation_id if is_valid else "", revokes and is_valid, tuple(services))
+
+    async def step_aside(self) -> NoReturn:
+        """Prepares the removal of this server, which another one must do: outside Raft, it cannot finish. Raises ``NotLeader`` when
+        it has handed over."""
+        _require_quorum(await self._consensus.get_configuration(from_leader=True), self._parts.identity.name)
+        await self._consensus.transfer_leadership()
+        raise NotLeader
+
+    def refuse_deletion(self, accessor_id: str) -> None:
+        """Raises ``Conflict`` for the record of a server, which would store it again."""
+        token = self._store.access.tokens.get(accessor_id.lower())
+        if token is not None and (name := member_name(token)) and is_admitted_server(self._store, name):
+            raise Conflict(f"this is the token of the server {name}: run rostra node remove {name}")
+
+    @property
+    def _store(self) -> Store:
+        return self._parts.driver.state.store
+
+    async def _write(self, command: RemoveAccess | Deregistration, author: Author) -> None:
+        with self._parts.audit.record(command) as recording:
+            recording.outcome = CommandOutcome(await self._parts.writes.write(command, author=author))
+
+    async def _leave_raft(self, name: str) -> bool:
+        """Returns whether Raft had the node."""
+        configuration = await self._consensus.get_configuration(from_leader=True)
+        found = [each for each in configuration.members if fold(each.node_name) == fold(name)]
+        _require_quorum(configuration, name)
+        index = configuration.index
+        for member in found:
+            if member.node_id == configuration.leader_id:
+                await self._consensus.transfer_leadership()
+            index = await self._consensus.remove(member, only_at_index=index)
+        return bool(found)
+
+    def _shown(self, record: Token) -> AdmittedNode:
+        name, known = member_name(record), membership_of(self._store, record)
+        node = self._store.nodes.get(fold(name))
+        address = known.address if node is None else node.address
+        return AdmittedNode(name, known.is_server, address, known.renewed_ns, known.invitation_id, self._state(name))
+
+    def _state(self, name: str) -> str:
+        if not self._tracker.is_current:
+            return "unknown"
+        member = self._tracker.members.get(name)
+        if member is None:
+            return "absent"
+        return "unverified" if member.status is MemberStatus.ALIVE and not fits(self._store, member) else member.status.value
+
+
+def _admits(token: Token) -> bool:
+    terms = token.invitation
+    return terms is not None and not token.is_expired(time.time_ns()) and not 0 < terms.max_uses <= terms.uses
+
+
+def _require_quorum(configuration: Configuration, name: str) -> None:
+    """Raises ``Conflict`` if the node votes, and the leader does not hear a majority of the other voters."""
+    voters: list[RaftMember] = [each for each in configuration.members if each.voter]
+    others = [each for each in voters if fold(each.node_name) != fold(name)]
+    heard = sum(each.node_id == configuration.leader_id or not is_lost(each) for each in others)
+    if len(others) < len(voters) and heard <= len(others) // 2:
+        raise Conflict(
+            f"without {name} the cluster would have no quorum: {heard} of the other {len(others)} voters answer. "
+            "First add a server, or remove one that has failed"
+        )

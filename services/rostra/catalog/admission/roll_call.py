@@ -1,0 +1,127 @@
+"""The leader's regular comparison of the records of admitted nodes with the catalog and with gossip (docs/design/admission.md#members)."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Set
+from typing import Final
+
+from rostra.catalog import metrics
+from rostra.catalog.cluster.absences import Absences
+from rostra.catalog.cluster.admitted import is_stranger, membership_of
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.access import AccessKind, RemoveAccess, Token
+from rostra.common.model.authors import LEADER
+from rostra.common.model.catalog import SERF_HEALTH, Deregistration
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.topics import NODES
+from rostra.common.rpc.time_slices import in_slices
+from rostra.common.telemetry import troubles
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+INTERVAL_S: Final = 1.0
+NEVER_NS: Final = 2**63
+
+
+class RollCall:
+    """Ends the records of clients that have not reported for ``lifetime_ns``, deregisters the nodes that have no record, and reports
+    strangers in gossip. It also wakes the leader loop, because a member may fit when its node or its record has changed."""
+
+    def __init__(self, parts: CatalogParts, members: MemberTracker, lifetime_ns: int) -> None:
+        self._parts = parts
+        self._members = members
+        self._lifetime_ns = lifetime_ns
+        self._compared: object = None
+        self._listened: object = None
+        self._next_end_ns = NEVER_NS
+        self._names: Set[str] = frozenset()
+        self._ended: Set[str] = frozenset()
+        self._strangers: list[str] = []
+        self._waits: Absences[str] = Absences()
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        try:
+            while True:
+                await asyncio.sleep(INTERVAL_S)
+                try:
+                    await self._look()
+                except RostraError as error:
+                    log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
+        finally:
+            troubles.clear("stranger", source=self)
+
+    @property
+    def _store(self) -> Store:
+        return self._parts.driver.state.store
+
+    async def _look(self) -> None:
+        state, leadership = self._parts.driver.state, self._parts.leadership.current
+        if not leadership.is_leader:
+            self._names, self._strangers, self._waits = frozenset(), [], Absences()
+            troubles.clear("stranger", source=self)
+            return
+        access = state.store.access
+        present = (leadership.term, state.topics.of(NODES), access.tokens.member_changes, access.heritage is None)
+        if present != self._compared or self._ended or self._next_end_ns <= state.time_ns:
+            await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
+            self._members.compare_all()
+            await self._deregister(leadership.term)
+            await self._end_silent(leadership.term)
+            self._compared = present
+        if self._members.is_current:
+            await self._report_strangers((present, self._members.events))
+
+    async def _deregister(self, term: int) -> None:
+        """Removes the nodes of agents without a record. An agent can remove its ``serfHealth``, and a write of it can be under way while
+        its record ends. So the node of an ended record goes in any case, in this look and in the next one."""
+        names = frozenset(self._store.access.tokens.members)
+        ended = self._names - names
+        async for name in in_slices([fold(node.name) for node in self._store.nodes]):
+            store = self._store
+            if name not in store.access.tokens.members and (
+                name in ended or name in self._ended or (name, fold(SERF_HEALTH)) in store.checks
+            ):
+                await self._parts.writes.write(Deregistration(name), only_in_term=term, author=LEADER)
+                log.info("deregistered a node that is not admitted", extra={"node": name})
+        self._names, self._ended = names, ended
+
+    async def _end_silent(self, term: int) -> None:
+        """Only the time of the log counts. No clock can set it, and it stands still while all servers are off."""
+        next_end_ns = NEVER_NS
+        async for name in in_slices(list(self._store.access.tokens.members)):
+            if (record := self._store.access.member(name)) is None:
+                continue
+            if (end_ns := self._end_of(record)) > self._parts.driver.state.time_ns:
+                next_end_ns = min(next_end_ns, end_ns)
+                continue
+            await self._parts.writes.write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), only_in_term=term, author=LEADER)
+            metrics.ENDED_MEMBERS.labels("expired").inc()
+            log.warning("removed a node that has not reported for credential_lifetime", extra={"node": name})
+        self._next_end_ns = next_end_ns
+
+    def _end_of(self, record: Token) -> int:
+        """No report is noted before the log has the secrets. A record from a backup has the time of another log."""
+        known, secrets = membership_of(self._store, record), next(iter(self._store.access.secrets), None)
+        return NEVER_NS if known.is_server or secrets is None else max(known.seen_ns, secrets.since_ns) + self._lifetime_ns
+
+    async def _report_strangers(self, present: object) -> None:
+        """A newcomer gets as much time as a node that gossip misses."""
+        members = self._members
+        if present != self._listened:
+            alive = [each for each in members.members.values() if each.status is MemberStatus.ALIVE]
+            self._strangers = [each.name async for each in in_slices(alive) if is_stranger(self._store, each)]
+            self._listened = present
+        now = asyncio.get_running_loop().time()
+        overdue = self._waits.look(self._strangers, now, has_leader=True, gossip_for_s=members.current_for_s)
+        if (first := members.members.get(min(overdue, default=""))) is None:
+            troubles.clear("stranger", source=self)
+        else:
+            more = f" There are {len(overdue) - 1:,} more." if len(overdue) > 1 else ""
+            troubles.report("stranger", f"Its address is {first.address}.{more}", about=first.name, source=self)

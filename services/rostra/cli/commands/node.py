@@ -1,0 +1,95 @@
+"""``rostra node``: the machines that belong to a secure cluster."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from rostra.cli import exits
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
+from rostra.cli.output import print_json, print_line, print_table
+from rostra.errors import BadRequest, NotFound, RostraError
+
+FORBIDDEN = 403
+
+
+def run_list(arguments: Sequence[str]) -> int:
+    parser = Parser("node list", "Lists the nodes that the cluster has admitted, also those that are off.")
+    add_http_flags(parser)
+    parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
+    options = parser.parse(arguments)
+    found = Api(options).get("/v1/acl/nodes", "listing the nodes", list)
+    if options.format == "json":
+        print_json(found)
+    else:
+        print_table([("Node", "Type", "Address", "Renewed", "Invitation", "State"), *map(_row, found)])
+    return exits.OK
+
+
+def run_remove(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "node remove",
+        """
+        Removes a node for good, also while it runs. It leaves the catalog and DNS, and gets no later key or certificate. A server also
+        leaves Raft. Then the gossip key is changed.
+
+        If the command is interrupted, run it again.
+        """,
+        arguments="NAME",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.switch("revoke-invitation", "Also revoke the invitation that the node came with, which may still be on its disk.")
+    parser.switch("keep-gossip-key", "Do not change the gossip key. After the last of many removals, run rostra rotate gossip-key.")
+    options = parser.parse(arguments)
+    if not options.arguments or not options.arguments[0]:
+        raise BadRequest("Give the name of a node; rostra node list shows the names", field="NAME")
+    api, name = Api(options), options.arguments[0]
+    _refuse_own_agent(api, name)
+    query = {"revoke-invitation": ""} if options.revoke_invitation else {}
+    answer = api.ask("DELETE", path_of("acl", "node", name), "removing the node", query, accepted=(OK, NOT_FOUND))
+    if answer.status != OK:
+        api.get("/v1/acl/nodes", "removing the node", list)  # an agent of version 0.3 knows neither path
+        raise NotFound(f"No node has the name {name}. If its removal was interrupted, finish with: rostra rotate gossip-key")
+    done = json.loads(answer.body)
+    print_line(f"Removed {name}" if done["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
+    for line in what_remains(done):
+        print_line(line)
+    if options.keep_gossip_key:
+        print_line("It still has the gossip key. Change that with: rostra rotate gossip-key")
+        return exits.OK
+    # HOOK
+    with suppress(RostraError):  # it has refuted the first one if it runs, and can no longer do so
+        api.put(path_of("agent", "force-leave", name), "marking the member as left")
+    return exits.OK
+
+
+def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
+    """The secrets that a removed machine still has, and what to do about each."""
+    if done["InvitationRevoked"]:
+        yield f"Revoked its invitation {done['InvitationID']}"
+    elif done["InvitationID"]:
+        yield f"Its invitation can admit it again. Revoke that with: rostra invite revoke {done['InvitationID']}"
+    if done["Services"]:
+        yield f"It had the tokens of these services: {', '.join(done['Services'])}. Replace them; rostra acl token list shows all tokens"
+    if done["Server"]:
+        yield (
+            "It was a server, and knew every secret. If it is in the wrong hands, run rostra rotate authority and rostra rotate token, "
+            "revoke all invitations, and replace all other tokens"
+        )
+
+
+def _refuse_own_agent(api: Api, name: str) -> None:
+    own = api.ask("GET", "/v1/agent/self", "reading the name of the agent", accepted=(OK, FORBIDDEN))
+    if own.status == OK and json.loads(own.body)["Config"]["NodeName"].lower() == name.lower():
+        raise BadRequest(f"This is the agent of {name}, which could not finish its own removal: run the command on another node")
+
+
+def _row(node: Mapping[str, Any]) -> tuple[str, ...]:
+    date = node["RenewalTime"]
+    renewed = f"{date[:10]} {date[11:19]} UTC" if date else "unknown"
+    kind = "server" if node["Server"] else "client"
+    return (node["Node"], kind, node["Address"] or "unknown", renewed, node["InvitationID"] or "-", node["State"])

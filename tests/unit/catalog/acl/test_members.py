@@ -1,0 +1,249 @@
+"""What the leader of a cluster that admits its nodes believes, and how a member ends."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+import uuid
+from collections.abc import AsyncIterator
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.catalog.admission.secrets import SecretsKeeper
+from rostra.catalog.cluster.absences import REJOIN_S
+from rostra.catalog.serving.access_control import AccessSettings
+from rostra.common.model.access import AccessKind, AdmitNode, NoteMember, RemoveAccess
+from rostra.common.model.admission import NodeRemoval, node_accessor
+from rostra.common.model.catalog import Deregistration, Node, Registration, Service
+from rostra.common.model.consensus import encode_date
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.telemetry import troubles
+from rostra.errors import BadRequest, Conflict, NotFound
+from rostra.v1 import consensus_pb2, raft_pb2
+from tests.support.virtual_time import in_virtual_time
+
+from ..conftest import ADMISSION, World, stop
+from ..discovery.test_operators import Servers
+from ..helpers import ID_2, ID_3, member
+from .test_access_service import HOUR_NS, check_rules, start
+from .test_admissions import HOST, admit, invite, token_of
+
+SOON_S = 3.0
+DAY_NS = 24 * HOUR_NS
+
+
+class Raft(Servers):
+    """Also notes the servers that autopilot adds."""
+
+    def __init__(self, world: World, *names: str) -> None:
+        super().__init__(world, *names)
+        self.added: set[str] = set()
+
+    def change(self, request: consensus_pb2.ChangeMemberRequest) -> consensus_pb2.ChangeMemberResponse:
+        if request.action == consensus_pb2.MEMBER_CHANGE_ACTION_ADD_LEARNER:
+            self.added.add(request.member.node_name)
+        return super().change(request)
+
+
+@contextlib.asynccontextmanager
+async def cluster(*servers: str) -> AsyncIterator[World]:
+    world = await start(AccessSettings(check_rules=check_rules), ADMISSION)
+    Raft(world, "n1", *servers)
+    world.gossip.settle()
+    await world.show_issuer()
+    await asyncio.sleep(SOON_S)
+    try:
+        yield world
+    finally:
+        await stop(world.task)
+
+
+@pytest.fixture(params=["the log has the secrets", "a server has version 0.3"])
+def _any_version(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    if "0.3" in request.param:
+        monkeypatch.setattr(SecretsKeeper, "run", lambda self: asyncio.Event().wait())
+
+
+async def join(world: World, name: str = "a", *, server: bool = False, node_id: str = ID_2, **terms: int) -> Member:
+    """Admits a node. Its member gossips, and then its agent registers it with a service."""
+    await admit(world.role.admissions, await invite(world, for_servers=server, **terms), name)
+    world.gossip.change(joined := member(name, server=server, id=node_id))
+    await asyncio.sleep(SOON_S)
+    assert seen(world, name) is None
+    await world.role.writes.write(Registration(Node(name, HOST, node_id), service=Service("pay", "pay")))
+    await asyncio.sleep(SOON_S)
+    assert seen(world, name) == (node_id, HOST, "passing")
+    return joined
+
+
+def seen(world: World, name: str = "a") -> tuple[str, str, str] | None:
+    store = world.role.driver.state.store
+    node, health = store.nodes.get(name), store.checks.get((name, "serfhealth"))
+    return node and (node.id, node.address, health and health.status.value)
+
+
+def strangers() -> list[str]:
+    return [each.about for each in troubles.present() if each.kind == "stranger"]
+
+
+async def log_runs_on(world: World, time_ns: int) -> None:
+    world.consensus.first_ns += time_ns
+    world.consensus.commit(kind=raft_pb2.ENTRY_KIND_NO_OP)
+    await asyncio.sleep(SOON_S)
+
+
+@pytest.mark.usefixtures("_any_version")
+@in_virtual_time
+async def test_gossip_alone_brings_no_node_and_is_a_trouble_after_a_while() -> None:
+    async with cluster() as world:
+        world.gossip.change(member("a", server=True, id=ID_2, admit="9999:"))
+        await asyncio.sleep(SOON_S)
+        assert strangers() == []
+        world.role.members._current_since -= REJOIN_S  # this clock is not virtual
+        await asyncio.sleep(REJOIN_S)
+        assert (seen(world), strangers()) == (None, ["a"])
+        assert (await invite(world)).addresses == (f"{HOST}:8303",)
+        await join(world, server=True)
+        assert ("a", "consul") in world.role.driver.state.store.services
+        assert strangers() == []
+
+
+@pytest.mark.usefixtures("_any_version")
+@pytest.mark.parametrize("for_servers", [False, True])
+@in_virtual_time
+async def test_autopilot_adds_only_a_node_that_was_admitted_as_a_server(for_servers: bool) -> None:
+    async with cluster() as world:
+        await admit(world.role.admissions, await invite(world, for_servers=for_servers), "a")
+        world.gossip.change(member("n1", MemberStatus.FAILED, server=True, id="id-n1"))  # else it comes first
+        world.gossip.change(member("a", server=True, id=ID_2))
+        await asyncio.sleep(SOON_S)
+        assert ("a" in world.consensus.servers.added) == for_servers
+
+
+@pytest.mark.usefixtures("_any_version")
+@pytest.mark.parametrize("other", [replace(member(id=ID_2), address="10.0.0.66"), member(id=ID_3), member(server=True, id=ID_2)])
+@in_virtual_time
+async def test_a_member_that_does_not_fit_neither_changes_a_node_nor_keeps_it_passing_nor_removes_it(other: Member) -> None:
+    async with cluster() as world:
+        await join(world)
+        world.gossip.change(other)
+        world.role.members._current_since -= REJOIN_S
+        await asyncio.sleep(REJOIN_S + 2 * SOON_S)
+        assert seen(world) == (ID_2, HOST, "critical")
+        assert (await world.access.admitted_nodes())[0].state == "unverified"
+        world.gossip.change(replace(other, status=MemberStatus.LEFT))
+        await asyncio.sleep(SOON_S)
+        world.gossip.reap("a")
+        await asyncio.sleep(SOON_S)
+        assert seen(world) == (ID_2, HOST, "critical")
+        assert ("a", "consul") not in world.role.driver.state.store.services
+
+
+@pytest.mark.parametrize(("node_id", "address"), [(ID_2, "10.0.0.2"), (ID_3, HOST)])
+@in_virtual_time
+async def test_a_node_with_a_new_address_or_id_passes_soon_after_its_agent_has_registered_it(node_id: str, address: str) -> None:
+    async with cluster() as world:
+        world.gossip.change(replace(await join(world), status=MemberStatus.FAILED))
+        await asyncio.sleep(SOON_S)
+        world.gossip.change(replace(member(id=node_id), address=address))
+        await asyncio.sleep(SOON_S)
+        assert seen(world) == (ID_2, HOST, "critical")
+        await world.role.writes.write(Registration(Node("a", address, node_id)))
+        await asyncio.sleep(SOON_S)
+        assert seen(world) == (node_id, address, "passing")
+
+
+@pytest.mark.usefixtures("_any_version")
+@in_virtual_time
+async def test_nodes_whose_tokens_are_deleted_leave_the_catalog_however_many_they_are() -> None:
+    async with cluster() as world:
+        await world.role.writes.write(Registration(Node("printer", "10.0.0.7")))
+        for name in "abc":
+            await join(world, name, node_id=str(uuid.uuid4()))
+        await world.role.writes.write(Deregistration("c", check_id="serfHealth"))
+        for name in "abc":
+            await world.access.delete(AccessKind.TOKEN, node_accessor(name))
+        await asyncio.sleep(SOON_S)
+        assert [node.name for node in world.role.driver.state.store.nodes] == ["printer"]
+
+
+@pytest.mark.usefixtures("_any_version")
+@pytest.mark.parametrize(("max_uses", "revokes"), [(0, False), (0, True), (1, True)])
+@in_virtual_time
+async def test_a_removal_names_or_revokes_a_valid_invitation_and_may_be_repeated(max_uses: int, revokes: bool) -> None:
+    async with cluster() as world:
+        forced: list[str] = []
+
+        async def force_leave(name: str) -> None:
+            forced.append(name)
+
+        world.role._gossip.force_leave = force_leave
+        await join(world, max_uses=max_uses)
+        listed, own = await world.access.admitted_nodes()
+        assert (listed.name, listed.is_server, listed.address, listed.state, own.is_server) == ("a", False, HOST, "alive", True)
+        assert bool(listed.renewed_ns) == (world.role.driver.state.store.access.heritage is not None)
+        named = "" if max_uses else listed.invitation_id
+        done = await world.access.remove_node("A", revoke_invitation=revokes)
+        assert done == NodeRemoval(True, False, named, revokes and bool(named), ("pay",))
+        assert (seen(world), token_of(world, "a"), forced) == (None, None, ["a"])
+        assert (listed.invitation_id in world.role.driver.state.store.access.tokens) != done.is_revoked
+        assert not (await world.access.remove_node("a")).was_admitted
+        await asyncio.sleep(100)
+        assert seen(world) is None
+        for name, error in (("nobody", NotFound), ("a b", BadRequest)):
+            with pytest.raises(error):
+                await world.access.remove_node(name)
+
+
+@in_virtual_time
+async def test_a_server_is_removed_only_from_raft_too_and_only_if_the_others_keep_the_quorum() -> None:
+    async with cluster("a", "b") as world:
+        raft = world.consensus.servers
+        await join(world, server=True)
+        with pytest.raises(Conflict, match="rostra node remove a"):
+            await world.access.delete(AccessKind.TOKEN, node_accessor("a"))
+        raft.lost.add("b")
+        for name in ("a", "n1"):
+            with pytest.raises(Conflict, match="no quorum"):
+                await world.access.remove_node(name, revoke_invitation=True)
+        assert (raft.names, seen(world)) == (["n1", "a", "b"], (ID_2, HOST, "passing"))
+        raft.lost.clear()
+        assert (await world.access.remove_node("a")).is_server
+        assert (raft.names, seen(world)) == (["n1", "b"], None)
+
+
+@in_virtual_time
+async def test_a_server_outside_raft_does_not_put_its_record_back() -> None:
+    async with cluster() as world:
+        world.consensus.servers.names = ["other"]
+        world.consensus.lead(2)
+        await asyncio.sleep(SOON_S)
+        await world.role.writes.write(RemoveAccess(AccessKind.TOKEN, node_accessor("n1")))
+        await asyncio.sleep(SOON_S)
+        assert token_of(world, "n1") is None
+
+
+@in_virtual_time
+async def test_a_client_ends_when_it_has_not_reported_for_its_lifetime_in_the_time_of_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with cluster() as world:
+        for name in ("silent", "reports", "old", "server"):
+            await join(world, name, server=name == "server", node_id=str(uuid.uuid4()))
+        old = token_of(world, "old")
+        await world.role.writes.write(AdmitNode(replace(old, membership=None), "", old.modify_index))
+
+        # All servers were off for 200 days, or the clock has jumped: the date moves, and the time of the log does not.
+        clock = time.time_ns
+        monkeypatch.setattr(time, "time_ns", lambda: clock() + 200 * DAY_NS)
+        world.consensus.lead(2, here=True)
+        world.consensus.commit(encode_date(time.time_ns()), kind=raft_pb2.ENTRY_KIND_NO_OP)
+        await asyncio.sleep(SOON_S)
+        await log_runs_on(world, 29 * DAY_NS)
+        assert len(await world.access.admitted_nodes()) == 5
+
+        reports = token_of(world, "reports")
+        await world.role.writes.write(NoteMember(reports.accessor_id, reports.create_index, reports.membership))
+        await log_runs_on(world, DAY_NS)
+        assert [each.name for each in await world.access.admitted_nodes()] == ["n1", "reports", "server"]
+        assert (seen(world, "silent"), seen(world, "old")) == (None, None)
