@@ -57,4 +57,5 @@ def admission_settings(settings: Settings) -> AdmissionSettings:
         own_secret=papers.token,
         heritage=keys.heritage,
         own_key=key_digest(read_public_key(keys.public_key())),
+        credential_lifetime_ns=round(settings.admission.credential_lifetime_s * 1e9),
     )

@@ -174,6 +174,17 @@ def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnost
     return Admitted({f"{section}.renews_itself": True for section in sections})
 
 
+def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
+    """A node reports when its certificate is half over, so its credential must last longer."""
+    path, least_s = "credential_lifetime", 2 * merged.values["certificate_lifetime"]
+    if merged.values[path] >= least_s:
+        return
+    if path in merged.given:
+        diagnostics.problem(merged.origin(path), f"{path} must be at least twice certificate_lifetime")
+    else:
+        merged.derive(path, least_s, ORIGIN)
+
+
 def settle_issuing(merged: Merged, admitted: Admitted, diagnostics: Diagnostics) -> dict[str, Value]:
     """Decides whether this node issues certificates. Must run after ``settle_tls``."""
     values, path = merged.values, "auto_encrypt.allow_tls"

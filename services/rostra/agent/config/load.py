@@ -10,7 +10,7 @@ import msgspec
 
 from rostra.agent.config.access import settle_access
 from rostra.agent.config.addresses.machine import Machine, this_machine
-from rostra.agent.config.admission import settle_admission, settle_issuing
+from rostra.agent.config.admission import settle_admission, settle_credential_lifetime, settle_issuing
 from rostra.agent.config.audit import settle_audit
 from rostra.agent.config.console import settle_console
 from rostra.agent.config.etcd import settle_etcd
@@ -150,6 +150,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     public_grpc = settle_public_grpc(merged, diagnostics)
     check_grpc_protocol(merged, diagnostics)
     settle_access(merged, diagnostics)
+    settle_credential_lifetime(merged, diagnostics)
     warn_of_plaintext(merged, diagnostics)
     _check_ids(merged, diagnostics)
     multiplier = merged.values["performance.raft_multiplier"]

@@ -44,6 +44,12 @@ def test_the_data_folder_decides_without_flags(loaded: Load, tmp_path: Path) -> 
     assert PAPERS.token not in as_text(found)
 
 
+@pytest.mark.parametrize(("certificate", "days"), [("72h", 30), ("2400h", 200)])
+def test_the_default_credential_outlasts_the_certificate(loaded: Load, tmp_path: Path, certificate: str, days: int) -> None:
+    settings = loaded(admitted(tmp_path), f'-hcl=certificate_lifetime = "{certificate}"').settings
+    assert settings.admission.credential_lifetime_s == days * 86400
+
+
 def test_the_first_server_begins_no_log_once_it_knows_others(loaded: Load, tmp_path: Path) -> None:
     assert loaded(admitted(tmp_path), "-server", "-init").settings.server.voters_expected == 1
     settings = loaded(admitted(tmp_path, servers=("10.0.0.2:8301",)), "-server", "-init").settings
@@ -60,6 +66,7 @@ def test_the_first_server_begins_no_log_once_it_knows_others(loaded: Load, tmp_p
         (["-server", "-init", "-bootstrap-expect=3"], "leave bootstrap_expect out"),
         (["-server", "-init", "-hcl=acl { enabled = false }"], "leave acl.enabled out"),
         (["-server", "-init", "-hcl=tls { internal_rpc { verify_incoming = false } }"], "verify_incoming out"),
+        (["-server", "-init", '-hcl=credential_lifetime = "143h"'], "at least twice certificate_lifetime"),
         (["-invite=secret"], "this is no invitation"),
         ([f"-invite={INVITE.text[:-1]}"], "damaged or incomplete"),
         ([f"-invite={INVITE.text[:40]}A{INVITE.text[41:]}"], "damaged or incomplete"),
