@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from rostra.cli import exits
+from rostra.cli.commands import rotate
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import print_json, print_line, print_table
@@ -61,8 +62,8 @@ def run_remove(arguments: Sequence[str]) -> int:
     if options.keep_gossip_key:
         print_line("It still has the gossip key. Change that with: rostra rotate gossip-key")
         return exits.OK
-    # HOOK
-    with suppress(RostraError):  # it has refuted the first one if it runs, and can no longer do so
+    rotate.change(api, "gossip-key")
+    with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
     return exits.OK
 
