@@ -13,11 +13,11 @@ import time
 import uuid
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
+from rostra.agent.admission.from_backup import secrets_in_backup
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
@@ -27,7 +27,6 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
-from rostra.common.backup.archive import ArchiveReader
 from rostra.common.client_tls import client_context
 from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
@@ -111,7 +110,7 @@ def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
 def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
     settings = loaded.settings
     if settings.admission.init_from:
-        heritage, datacenter = _from_backup(loaded)
+        heritage, datacenter = secrets_in_backup(loaded)
     else:
         authority, datacenter = new_authority(), settings.identity.datacenter
         heritage = Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), settings.dns.domain)
@@ -129,25 +128,6 @@ def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
     )
     keys.folder.write_papers(papers)
     log.info("began a cluster: load the management token, then run rostra invite", extra={"file": keys.folder.admin_env})
-
-
-def _from_backup(loaded: Loaded) -> tuple[Heritage, str]:
-    """The keys in a backup, and its datacenter. The whole file is verified."""
-    settings, reader = loaded.settings, ArchiveReader()
-    try:
-        with open(settings.admission.init_from, "rb") as file:
-            for data in iter(partial(file.read, 1 << 16), b""):
-                for _ in reader.feed(data):
-                    pass
-        meta, _ = reader.finish()
-    except RostraError as error:
-        raise RostraError(f"-init-from {settings.admission.init_from}: {error}") from None
-    if not isinstance(meta.heritage, Heritage):
-        raise RostraError(f"-init-from {settings.admission.init_from}: the backup has no authority: its cluster did not begin with -init")
-    for path, saved in (("datacenter", meta.datacenter), ("domain", meta.heritage.domain)):
-        if loaded.origins[path] not in ("default", "admission") and loaded.values[path] != saved:
-            raise RostraError(f"-init-from {settings.admission.init_from}: the backup has the {path} {saved}: leave {path} out")
-    return meta.heritage, meta.datacenter
 
 
 def _inherit(keys: NodeKeys, heritage: Heritage, datacenter: str) -> None:
