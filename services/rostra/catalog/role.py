@@ -299,6 +299,11 @@ class CatalogRole:
         await check_renewal(self._parts, node, secret)
 
     @property
+    def is_new(self) -> bool:
+        """Whether this server has started from ``cluster.json``, and has not seen the first tokens of its cluster yet."""
+        return self.access_leader is not None and self.access_leader.awaits_invitations
+
+    @property
     def ready(self) -> bool:
         """Whether the state has caught up with the log at least once, and requests are served. This needs no leader."""
         return self.driver.is_caught_up(self.leadership.commit_index) and not self.access.refusal

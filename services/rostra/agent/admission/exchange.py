@@ -68,6 +68,8 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     servers: tuple[str, ...] = ()
     epoch: int = 0
     authorities: tuple[bytes, ...] = ()
+    is_new: bool = False
+    """With the authorities: the server still waits for the beginning of its cluster."""
 
 
 async def ask(address: str, context: ssl.SSLContext, name: str, request: Request) -> Answer:

@@ -49,7 +49,7 @@ class Office:
         CLIENT.set(host)
         try:
             if isinstance(request, ShowAuthority):
-                return Answer(authority=self._authorities())
+                return Answer(authority=self._authorities(), is_new=self._catalog.is_new)
             async with self._failures.attempt(host, request):
                 answer = await (self._admit(request, host) if isinstance(request, Admit) else self._renew(request, host))
         except (BadRequest, Conflict, PermissionDenied) as error:

@@ -82,6 +82,7 @@ def _access_settings(assembly: Assembly) -> AccessSettings | None:
         require_https_for_jwks=acl.require_https_for_jwks,
         down_policy=acl.down_policy,
         replica=_replica_settings(assembly),
+        first_tokens=assembly.settings.admission.first_tokens,
     )
 
 

@@ -125,5 +125,9 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
         assembly.rng,
     )
     assembly.near_log = role.consensus
+    if (first := settings.admission.first_tokens) is not None and first.server_invitation:
+        from rostra.agent.admission.newcomer import LateAdmission
+
+        assembly.parts.append(LateAdmission(settings, lambda: bool(role.consensus.core.cluster_id)))
     assembly.wiring.handlers.add(raft_pb2_grpc.add_RaftServiceServicer_to_server, role.raft_servicer)
     return role

@@ -116,9 +116,9 @@ def settle_http_timeouts(merged: Merged) -> None:
         merged.derive("http_config.header_timeout", merged.values[whole], merged.origins[whole])
 
 
-def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, founds: bool | None = None) -> int:
+def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, founds: int | None = None) -> int:
     """Checks the settings of a server. Returns how many servers the first election waits for (``Server.voters_expected``). ``founds``:
-    whether this node begins a cluster; None if it has neither ``-init`` nor ``-invite``."""
+    that number for a node with ``-init`` or ``-invite``."""
     values = merged.values
     is_server, expected = bool(values["server"]), int(values["bootstrap_expect"])
     for path in ("bootstrap", "bootstrap_expect"):
@@ -131,7 +131,7 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
     if values["leave_on_terminate"] is None:
         merged.derive("leave_on_terminate", not is_server, "default of a server" if is_server else "default of a client")
     if founds is not None:
-        return int(founds)
+        return founds
     if is_dev or values["bootstrap"] or is_on_etcd(merged):
         expected = 1
     has_consensus = "consensus" in values["roles"]

@@ -20,6 +20,7 @@ from rostra.common.access.grants import Grants
 from rostra.common.access.levels import Level
 from rostra.common.access.modes import AccessMode
 from rostra.common.access.permissions import Permissions
+from rostra.common.admission.cluster_file import FirstTokens
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Token, TokenGrants, digest
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.caller import TOKEN
@@ -40,7 +41,8 @@ class AccessSettings(Struct, frozen=True, kw_only=True):
     """``reset_file`` permits another bootstrap if it has the reset index. ``initial_management`` is the secret of a management token that
     the leader creates; empty: none. ``denies_by_default``: what no rule allows is refused. ``report_only``: nothing is refused, but what
     would be is logged. ``key_list_policy``: to list keys needs a right of its own. ``down_policy`` is only shown.
-    ``replica``: this datacenter copies policies, roles and tokens from a primary one."""
+    ``replica``: this datacenter copies policies, roles and tokens from a primary one. ``first_tokens``: None unless the cluster admits its
+    nodes."""
 
     check_rules: CheckRules
     reset_file: Path | None = None
@@ -51,6 +53,7 @@ class AccessSettings(Struct, frozen=True, kw_only=True):
     require_https_for_jwks: bool = False
     down_policy: str = "extend-cache"
     replica: ReplicaSettings | None = None
+    first_tokens: FirstTokens | None = None
 
 
 class ReplicaSettings(Struct, frozen=True):

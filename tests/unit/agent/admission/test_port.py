@@ -12,9 +12,10 @@ import pytest
 from cryptography import x509
 from msgspec.structs import replace
 
-from rostra.agent.admission import entry, port
+from rostra.agent.admission import port
 from rostra.agent.admission.exchange import MAX_LINE_BYTES, Admit, Answer, Renew, Request, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys, new_authority
+from rostra.agent.admission.newcomer import Newcomer
 from rostra.agent.admission.office import Office
 from rostra.agent.config import load
 from rostra.agent.tls.authority import KeyPair, fingerprint, make_certificate
@@ -35,9 +36,10 @@ class Server:
     """``requests`` has all that the port has got. It shows ``shown`` as its authority, if that is set."""
 
     admissions = reports = None
+    is_new = False
 
     def __init__(self, folder: Path) -> None:
-        settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}"], {}).settings
+        self.settings = settings = load(["-server", "-init", "-bind=127.0.0.1", f"-data-dir={folder}"], {}).settings
         self.keys, self.authority = NodeKeys(settings), new_authority()
         self.keys.keep_authority(self.authority)
         self.keys.certify_server(NAMES)
@@ -88,7 +90,7 @@ async def test_the_secret_goes_only_to_a_server_of_the_authority(server: Server,
     server.pose_with(make_certificate(issuer, "server", utc_now(), 1, [name]))
     invite = Invite((server.address,), fingerprint(server.authority.certificate), "secret", False, 1, "dc1", "consul.")
     with pytest.raises(RostraError, match="its certificate is refused"):
-        await entry._admitted(invite, Admit("secret", 1, "n", "key", "token"))
+        await Newcomer(server.settings, invite).admitted(Admit("secret", 1, "n", "key", "token"))
     assert server.requests == [ShowAuthority()]
 
 
