@@ -121,6 +121,7 @@ CLIENTS = {
 TOOLS = {
     "completion": "Print a script that completes commands and flags in a shell",
     "help": "Show this page, or the help of a command",
+    "init": "Write the secrets of a new cluster, with which its agents start",
     "keygen": "Make a key for gossip encryption",
     "move back": "Give a data folder back to Consul, with the services that rostra has now",
     "move check": "Show what a move from Consul would lose, and what to set",
@@ -150,7 +151,7 @@ ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; ros
 """Stands for the many ``acl`` commands in the overview."""
 COMMANDS = {**CLIENTS, **TOOLS}
 """Those that run to their end."""
-NOT_ON_WINDOWS = frozenset({"completion", "lock", "move back", "move check", "validate", "watch"})
+NOT_ON_WINDOWS = frozenset({"completion", "init", "lock", "move back", "move check", "validate", "watch"})
 """They signal other programs, or load parts of the agent."""
 WIDTH = 120
 """Of help that goes to a file."""

@@ -1,7 +1,8 @@
 """How a node gets its certificate, gossip key and token, and keeps the certificate valid (docs/design/admission.md).
 
-``entry``    before the roles start: ``-init``, ``-invite``, and the first files of ``auto_encrypt``
+``entry``    before the roles start: ``-init``, ``-init-from``, ``-invite``, and the first files of ``auto_encrypt``
 ``keys``     writes and reads the keys and certificates of the node
+``newcomer`` asks the servers for admission
 ``servers``  finds the admission ports of the hosts of ``-retry-join``
 ``exchange`` the messages of the admission port, and its client
 ``port``     the listener of a server, which takes callers without a certificate

@@ -9,37 +9,34 @@ import asyncio
 import logging
 import os
 import shlex
-import time
 import uuid
-from collections.abc import Sequence
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
+from rostra.agent.admission.exchange import Admit
 from rostra.agent.admission.from_backup import secrets_in_backup
 from rostra.agent.admission.keys import NodeKeys, new_authority
+from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.folder import DataFolder
-from rostra.agent.tls.authority import certify, fingerprint, first_certificate, read_public_key
+from rostra.agent.tls.authority import certify, fingerprint, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
+from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
-from rostra.common.client_tls import client_context
 from rostra.common.durable import replace_file
 from rostra.common.listening import UNIX
 from rostra.common.model.access_rules import is_identity
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
 from rostra.common.shared_folder import is_in_consuls
-from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
 LOOK_S: Final = 0.1
-TRY_AGAIN_S: Final = 2.0
 GOSSIP_KEY_BYTES: Final = 32
 
 
@@ -64,6 +61,12 @@ async def enter(loaded: Loaded) -> None:
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
 
 
+def new_heritage(domain: str) -> Heritage:
+    """The secrets of a new cluster."""
+    authority = new_authority()
+    return Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), domain)
+
+
 async def _wait_for(file: Path) -> None:
     if not file.exists():  # noqa: ASYNC240 (nothing else runs yet)
         log.info("waiting for the process with gossip, which admits the node", extra={"folder": file.parent})
@@ -79,7 +82,7 @@ def _refuse_used_folder(settings: Settings) -> None:
 
             take_over(settings)  # it must be the first to write there
     elif is_in_consuls(data) or (data / "consensus").exists() or (settings.admission.init and (data / "gossip" / "lan.peers").exists()):
-        flag = "-init" if settings.admission.init else "-invite"
+        flag = "-init" if settings.admission.init else "-invite" if settings.admission.invite else "-init-from"
         raise RostraError(f"{flag}: the data folder {data} belongs to a cluster already, which stays as it is: use an empty folder")
 
 
@@ -90,7 +93,10 @@ async def _first_start(loaded: Loaded, keys: NodeKeys) -> None:
     elif not is_identity(settings.identity.node_name):
         raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
     elif settings.admission.init:
+        await _refuse_second_cluster(settings)
         _begin_cluster(loaded, keys)
+    elif (file := settings.admission.cluster_file) is not None:
+        await _join_or_begin(settings, keys, file)
     else:
         await _join(settings, keys, read_invitation(settings.admission.invite))
 
@@ -107,13 +113,42 @@ def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
         replace_file(keys.folder.certificate, certify(authority, "client", key, utc_now(), keys.lifetime, ["waiting.invalid"]))
 
 
+async def _refuse_second_cluster(settings: Settings) -> None:
+    if address := await any_server(settings):
+        flag = "-init-from" if settings.admission.init_from else "-init"
+        raise RostraError(
+            f"{flag}: a cluster exists already at {address}, and this server would begin a second one. To join it, run "
+            f"rostra invite -server there, and start this server with -invite-file instead of {flag}"
+        )
+
+
+async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile) -> None:
+    """The secrets of the file may be out of date, so a cluster that answers comes first."""
+    invite = file.invite(for_servers=True)
+    if not settings.server.voters_expected or await Newcomer(settings, invite).finds_cluster():
+        await _join(settings, keys, invite)
+        return
+    _inherit(keys, file.heritage, file.datacenter)
+    papers = Papers(
+        node=settings.identity.node_name,
+        datacenter=file.datacenter,
+        domain=invite.domain,
+        is_server=True,
+        fingerprint=invite.fingerprint,
+        token=_chosen_secret(keys.folder.token, settings.identity.node_name),
+        first_tokens=file.tokens,
+    )
+    keys.folder.write_papers(papers)
+    keys.folder.token.unlink()
+    log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
+
+
 def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
     settings = loaded.settings
     if settings.admission.init_from:
         heritage, datacenter = secrets_in_backup(loaded)
     else:
-        authority, datacenter = new_authority(), settings.identity.datacenter
-        heritage = Heritage(authority.certificate.decode(), authority.key.decode(), (os.urandom(GOSSIP_KEY_BYTES),), settings.dns.domain)
+        heritage, datacenter = new_heritage(settings.dns.domain), settings.identity.datacenter
     _inherit(keys, heritage, datacenter)
     admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
     replace_file(keys.folder.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())
@@ -154,7 +189,7 @@ async def _join(settings: Settings, keys: NodeKeys, invite: Invite) -> None:
     folder, public_key = keys.folder, keys.public_key()
     node = settings.identity.node_name
     request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(folder.token, node))
-    answer = await _admitted(invite, request)
+    answer = await Newcomer(settings, invite).admitted(request)
     if answer.heritage is not None:
         _inherit(keys, answer.heritage, invite.datacenter)
     else:
@@ -182,41 +217,3 @@ def _chosen_secret(file: Path, node: str) -> str:
         secret = str(uuid.uuid4())
         replace_file(file, f"{node} {secret}".encode())
     return secret
-
-
-async def _admitted(invite: Invite, request: Admit) -> Answer:
-    """Asks the servers of the invitation until one decides."""
-    name, logged = CertificateNames.of(invite.datacenter, invite.domain).server, ""
-    while True:
-        reasons: list[RostraError] = []
-        for address in invite.addresses:
-            try:
-                return await ask(address, client_context(authorities=await _authority(address, name, invite)), name, request)
-            except PermissionDenied as error:
-                raise RostraError(f"-invite: {error}") from None
-            except RostraError as error:
-                reasons.append(error)
-        _end_if_hopeless(invite, reasons)
-        if (reason := "; ".join(map(str, reasons))) != logged:
-            log.warning("no server has admitted this node yet: trying again", extra={"reason": (logged := reason)})
-        await asyncio.sleep(TRY_AGAIN_S)
-
-
-async def _authority(address: str, name: str, invite: Invite) -> str:
-    """Fetches the certificate that has the fingerprint. The server is not verified yet, so nothing else of its answer is used."""
-    answer = await ask(address, client_context(is_verified=False), name, ShowAuthority())
-    try:
-        authority = first_certificate(answer.authority.encode())
-    except ValueError:
-        raise Unavailable(f"{address}: it shows no authority") from None
-    if fingerprint(authority) != invite.fingerprint:
-        raise RostraError(f"{address} is a server of another cluster: its authority lacks the fingerprint of the invitation")
-    return authority.decode()
-
-
-def _end_if_hopeless(invite: Invite, reasons: Sequence[RostraError]) -> None:
-    if not any(isinstance(each, Unavailable) for each in reasons):
-        raise RostraError(f"-invite: {reasons[0]}")
-    if invite.expires_s < time.time():
-        ended = f"{datetime.fromtimestamp(invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
-        raise RostraError(f"-invite: the invitation expired on {ended}, and no server answers: {reasons[0]}")

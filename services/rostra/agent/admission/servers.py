@@ -13,24 +13,27 @@ from rostra.common.programs.look_ups import LookUp
 from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import FOUND_JOINS, resolve
+from rostra.gossip.wire.address import Address
 
 
-async def admission_addresses(settings: Settings) -> list[str]:
-    """The admission ports of the hosts of ``-join`` and ``-retry-join``, each once. Each call resolves the names and runs the look-ups
-    again, and leaves out those that fail. These entries name gossip ports, so the port is this node's own ``ports.admission``."""
-    found = await _hosts_of((*settings.join.start_join, *settings.join.retry_join))
-    return [host_port(host, settings.ports.admission) for host in dict.fromkeys(found)]
+async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> list[str]:
+    """The ``known`` admission ports, and then those of the hosts of ``-join`` and ``-retry-join``, each once. Each call resolves the names
+    and runs the look-ups again, and leaves out those that fail. The entries to join name gossip ports, so this node's own
+    ``ports.admission`` is taken instead."""
+    port = settings.ports.admission
+    first, joined = await asyncio.gather(_all_of(known, port), _all_of((*settings.join.start_join, *settings.join.retry_join), port))
+    return list(dict.fromkeys([*map(str, first), *(host_port(each.host, port) for each in joined)]))
 
 
-async def _hosts_of(entries: Sequence[str]) -> list[str]:
-    return list(chain.from_iterable(await asyncio.gather(*map(_hosts, entries))))
+async def _all_of(entries: Sequence[str], port: int) -> list[Address]:
+    return list(chain.from_iterable(await asyncio.gather(*(_addresses(entry, port) for entry in entries))))
 
 
-async def _hosts(entry: str) -> list[str]:
+async def _addresses(entry: str, port: int) -> list[Address]:
     try:
         if isinstance(entry, LookUp):
             found = await Finder(entry, "lan").find()
-            return await _hosts_of(random.sample(found, min(len(found), FOUND_JOINS)))
-        return [address.host for address in await resolve(entry, 1)]
+            return await _all_of(random.sample(found, min(len(found), FOUND_JOINS)), port)
+        return await resolve(entry, port)
     except (BadRequest, Unavailable):
         return []

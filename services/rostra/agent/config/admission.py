@@ -1,4 +1,4 @@
-"""Rules for a node that gets its certificate from the cluster: by ``-init``, by ``-invite`` or by ``auto_encrypt``
+"""Rules for a node that gets its certificate from the cluster: by ``-init``, ``-init-from``, ``-invite`` or ``auto_encrypt``
 (docs/design/admission.md). They run before all other rules, and set what a file would set.
 
 The data folder of an admitted node decides, with or without the flags. So a restart never falls back to plaintext.
@@ -6,6 +6,7 @@ The data folder of an admitted node decides, with or without the flags. So a res
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from ipaddress import ip_address
 from pathlib import Path
@@ -15,6 +16,7 @@ from rostra.agent.config.key import Value
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
 from rostra.agent.config.values import shown
+from rostra.common.admission.cluster_file import MAX_BYTES, ClusterFile, FirstTokens, read_cluster_file
 from rostra.common.admission.folder import AdmissionFolder, Papers
 from rostra.common.admission.invitation import Invite, read_invitation
 from rostra.common.shared_folder import own_folder
@@ -23,21 +25,21 @@ from rostra.errors import BadRequest, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
+BACKUP_STARTS: Final = (b"\x1f\x8b", b"age-encryption.org/")
+"""Of gzip, and of a sealed file."""
 
 
 class Admitted(NamedTuple):
     """``extra`` has values by their path in ``Settings``. ``founds``: see ``settle_server``."""
 
     extra: Mapping[str, Value] = {}
-    founds: bool | None = None
+    founds: int | None = None
 
 
 def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) -> Admitted:
     """Sets what follows from ``-init``, from the invitation, or from an earlier admission."""
     values = merged.values
-    asked = [path for path in ("init", "invite", "invite_file") if values[path]]
-    if values["init_from"] and not values["init"]:
-        diagnostics.problem(merged.origin("init_from"), "init_from is for the first server: add -server -init")
+    asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
     if values["tls.grpc.use_auto_cert"] and not values["auto_encrypt.tls"]:
         diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), "tls.grpc.use_auto_cert is not used without auto_encrypt.tls")
     if len(asked) > 1:
@@ -56,17 +58,36 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     if papers is None and not asked:
         return _auto_encrypt(merged, folder, diagnostics)
     invite = _invitation(merged, papers, folder, diagnostics)
+    file = _cluster_file(merged, papers, folder, diagnostics)
+    if file is not None:
+        invite = file.invite(for_servers=True)
     if papers is None and values["init"] and not values["server"]:
         diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
-    for path, value in _fixed(papers, invite, folder).items():
+    fixed = _fixed(papers, invite, folder)
+    if (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
+        del fixed["bootstrap_expect"]
+    for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
     for path, value in _implied(papers, folder, is_server=values["server"]).items():
         if path not in merged.given:
             _give(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
         diagnostics.problem(merged.origin("primary_datacenter"), "a cluster with -init and -invite has one datacenter")
-    extra = {"admission.is_on": True, f"{AGENTS}.renews_itself": True, "join.retry_join": papers.servers if papers else ()}
-    return Admitted(extra, founds=papers.is_first and not papers.servers if papers else values["init"])
+    extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
+    if papers is None:
+        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
+            diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
+        return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"])
+    extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
+    if papers.is_first:
+        return Admitted(extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers))
+    founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
+    return Admitted(extra | {"admission.first_tokens": papers.first_tokens}, founds=founds)
+
+
+def _hosts_to_join(invite: Invite) -> list[str]:
+    """The hosts of ``rostra init -servers``. Their names still lead to the cluster when all servers have new addresses."""
+    return [] if invite.expires_s else [address.rpartition(":")[0] for address in invite.addresses]
 
 
 def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder) -> dict[str, Value]:
@@ -99,8 +120,6 @@ def _implied(papers: Papers | None, folder: AdmissionFolder, *, is_server: bool)
         implied["backup.to"] = str(folder.data / "backups")
     if papers is not None:
         implied |= {"acl.tokens.agent": papers.token, "acl.tokens.dns": papers.token}
-    if papers is not None and is_server and papers.is_first:
-        implied["acl.tokens.initial_management"] = folder.admin_token()
     return implied
 
 
@@ -119,9 +138,45 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
         return None
     if papers is None:
         merged.derive("invite", text, merged.origins[path])
-    elif invite.fingerprint not in (papers.fingerprint, *papers.authorities):
+    elif not papers.knows(invite.fingerprint):
         diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data folder")
     return invite
+
+
+def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> ClusterFile | None:
+    """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
+    only refuses one of another cluster."""
+    path, origin = merged.values["init_from"], merged.origin("init_from")
+    if not path:
+        return None
+    if papers is None and "server" not in merged.given:
+        _give(merged, "server", True, merged.origins["init_from"])
+    try:
+        if (data := _unless_backup(path)) is None:
+            merged.derive("init", True, merged.origins["init_from"])
+            return None
+        file = read_cluster_file(data)
+    except (OSError, RostraError) as error:
+        if papers is None:
+            diagnostics.problem(origin, f"{path}: {error.strerror if isinstance(error, OSError) else error}")
+        return None
+    if merged.values["init"]:
+        diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start alike, with -bootstrap-expect")
+    elif papers is not None and not papers.knows(file.invite(for_servers=True).fingerprint):
+        diagnostics.problem(origin, f"{path} is of another cluster than {folder.data}: use this cluster's file, or an empty data folder")
+    elif papers is not None and not papers.is_server:
+        diagnostics.problem(origin, f"{folder.data} is the data folder of a client: use an empty one for a server")
+    merged.derive("init_from", "", merged.origins["init_from"])
+    return file
+
+
+def _unless_backup(path: str) -> bytes | None:
+    """The content of the file; None for a backup, which a bucket, a folder or a pipe can hold too."""
+    if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
+        return None
+    with open(path, "rb") as file:
+        data = file.read(MAX_BYTES)
+    return None if data.startswith(BACKUP_STARTS) else data
 
 
 def _text_of(path: Path) -> str:
@@ -134,8 +189,10 @@ def _text_of(path: Path) -> str:
 
 def _fix(merged: Merged, path: str, value: Value, diagnostics: Diagnostics) -> None:
     if path in merged.given and _plain(path, merged.values[path]) != _plain(path, value):
-        problem = f"leave {path} out: with -init or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
-        if path == "server":
+        problem = (
+            f"leave {path} out: with -init, -init-from or -invite it is {shown(value) if value or value is False else 'set by the agent'}"
+        )
+        if path == "server" and (merged.values["invite"] or merged.values["invite_file"]):
             problem = f"this node is invited as a {'server' if value else 'client'}: rostra invite -server makes invitations for servers"
         diagnostics.problem(merged.origin(path), problem)
     _give(merged, path, value)

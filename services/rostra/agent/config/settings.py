@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.watches.plans import Plan
 
 
@@ -404,6 +405,7 @@ class Admission(Group, frozen=True):
 
     init: bool
     init_from: str
+    """A backup."""
     invite: str
     """Also the content of ``invite_file``."""
     certificate_lifetime_s: float
@@ -414,6 +416,10 @@ class Admission(Group, frozen=True):
     """Whether this server issues certificates."""
     is_on: bool = False
     """Whether the node has its identity from ``-init`` or ``-invite``, or will get it at the start."""
+    cluster_file: ClusterFile | None = None
+    """What ``-init-from`` names if that is no backup, until the node is admitted."""
+    first_tokens: FirstTokens | None = None
+    """None unless the node is admitted."""
 
     def __repr__(self) -> str:
         return f"Admission(is_on={self.is_on})"

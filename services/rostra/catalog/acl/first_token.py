@@ -1,19 +1,49 @@
-"""The checks around a bootstrap, which needs no token. No error repeats a secret. Pure."""
+"""The first tokens of a cluster, and the checks around a bootstrap, which needs no token. No error repeats a secret. Pure."""
 
 from __future__ import annotations
 
+import uuid
 from typing import Final
+
+from msgspec.structs import replace
 
 from rostra.catalog.core.access_commands import check_bootstrap
 from rostra.catalog.core.results import reused_id
+from rostra.catalog.store.access_tables import ONLY
 from rostra.catalog.store.store import Store
-from rostra.common.model.access import RESERVED, Token, digest
+from rostra.common.admission.cluster_file import FirstTokens
+from rostra.common.model.access import RESERVED, BeginAccess, Invitation, SetAccess, Token, digest
 from rostra.common.model.access_rules import is_uuid
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import BadRequest, Conflict, PermissionDenied
 
 REPEAT_NS: Final = 30 * 10**9
 """How long a repeated bootstrap returns its token: three times the time limit of a client. For so long, the request ID is as good as the
 secret."""
+FIRST_RESET_INDEX: Final = 1
+"""Of a cluster that admits its nodes, until it has made a management token."""
+
+
+def has_begun(store: Store) -> bool:
+    """Whether a management token was ever made. The record of that outlives the token."""
+    return store.access.bootstraps.get(ONLY) is not None
+
+
+def next_first_token(store: Store, first: FirstTokens, now_ns: int) -> SetAccess | BeginAccess | None:
+    """The command that creates the next of the first tokens; None if that is over. The management token comes last: so nobody can delete
+    an invitation before the log says that they were all made."""
+    if has_begun(store) or not first.management:
+        return None
+    for secret, kind in ((first.server_invitation, "servers"), (first.client_invitation, "clients")):
+        if secret and store.access.tokens.find(digest(secret)) is None:
+            token = Token(str(uuid.uuid4()), secret, f"invitation for {kind}", is_local=True, create_time_ns=now_ns)
+            return SetAccess(replace(token, invitation=Invitation(for_servers=kind == "servers")), create=True)
+    return BeginAccess(Token(str(uuid.uuid4()), first.management, "First management token"))
+
+
+def check_closed(store: Store, reset_index: int) -> None:
+    """In a cluster that admits its nodes, the first bootstrap needs the reset file too."""
+    if not has_begun(store) and reset_index != FIRST_RESET_INDEX:
+        raise PermissionDenied(f"Permission denied: ACL bootstrap no longer allowed (reset index: {FIRST_RESET_INDEX})")
 
 
 def check_secret(secret: str) -> None:

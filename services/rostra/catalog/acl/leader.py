@@ -1,5 +1,6 @@
-"""What the leader does for access control: it creates the built-in records and the configured management token, removes expired tokens, and
-makes the first management token (https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters#reset-the-acl-system).
+"""What the leader does for access control: it creates the built-in records, the first tokens and the configured management token, removes
+expired tokens, and performs a bootstrap
+(https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters#reset-the-acl-system).
 """
 
 from __future__ import annotations
@@ -12,10 +13,10 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from rostra.catalog.acl.expired_tokens import RemovalDate
-from rostra.catalog.acl.first_token import check_first_token
+from rostra.catalog.acl.first_token import check_closed, check_first_token, has_begun, next_first_token
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.parts import CatalogParts
-from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, Token, digest
+from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, BeginAccess, RemoveAccess, SetAccess, Token, digest
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.errors import RostraError
@@ -44,11 +45,19 @@ class AccessLeader:
         self._last_problem = ""
         self._removal_date = RemovalDate()
 
+    @property
+    def awaits_invitations(self) -> bool:
+        """Whether the invitations of ``cluster.json`` may be still to come."""
+        first = self._settings.first_tokens
+        return first is not None and bool(first.server_invitation) and not has_begun(self._driver.state.store)
+
     async def bootstrap(self, token: Token, request_id: bytes) -> None:
         """Creates the first management token, or another one if the reset file permits it. Then removes the file. The state must be
         fresh: what it refuses is not proposed."""
         reset_index = await asyncio.to_thread(self._read_reset_file)
         if request_id not in self._driver.state.results:
+            if self._settings.first_tokens is not None:
+                check_closed(self._driver.state.store, reset_index)
             check_first_token(self._driver.state.store, token, reset_index)
         await self._writes.write(BeginAccess(token, reset_index=reset_index), request_id=request_id)
         if not reset_index or self._settings.reset_file is None:
@@ -82,7 +91,7 @@ class AccessLeader:
         term = self._leadership.current.term
         try:
             await self._reads.wait_until_fresh(Consistency.DEFAULT)
-            if (command := self._beginning()) is not None:
+            while (command := self._beginning()) is not None:
                 await self._writes.write(command, only_in_term=term)
             tokens = self._driver.state.store.access.tokens
             date_ns = self._removal_date.at(self._clock_ns(), self._driver.state.time_ns, asyncio.get_running_loop().time())
@@ -104,9 +113,12 @@ class AccessLeader:
             if isinstance(outcome, BaseException):
                 raise outcome
 
-    def _beginning(self) -> BeginAccess | None:
-        """The command that creates what is missing, or None."""
-        access, secret = self._driver.state.store.access, self._settings.initial_management
+    def _beginning(self) -> BeginAccess | SetAccess | None:
+        """The next command that creates what is missing, or None."""
+        store, secret, first = self._driver.state.store, self._settings.initial_management, self._settings.first_tokens
+        access = store.access
+        if first is not None and (command := next_first_token(store, first, self._clock_ns())) is not None:
+            return command
         if secret and access.tokens.find(digest(secret)) is None:
             return BeginAccess(Token(str(uuid.uuid4()), secret, "Master Token"), configured=True)
         return None if MANAGEMENT_POLICY in access.policies else BeginAccess()

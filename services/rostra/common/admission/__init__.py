@@ -1,5 +1,6 @@
 """The formats of admission (docs/design/admission.md).
 
-``invitation``  the text of an invitation
-``folder``      the files of an admitted node
+``invitation``    the text of an invitation
+``cluster_file``  the secrets that ``rostra init`` writes for the servers
+``folder``        the files of an admitted node
 """

@@ -8,12 +8,14 @@ from pathlib import Path
 
 import msgspec
 
+from rostra.common.admission.cluster_file import FirstTokens
 from rostra.common.durable import replace_file
 from rostra.errors import RostraError
 
 
 class Papers(msgspec.Struct, frozen=True, kw_only=True):
-    """What an admitted node is. ``fingerprint`` is that of the authority. ``servers`` has the gossip addresses of the other servers."""
+    """What an admitted node is. ``fingerprint`` is that of the authority. ``servers`` has the gossip addresses of the other servers.
+    ``is_first``: it has begun the cluster alone. It has ``first_tokens`` if it has started with the secrets of ``cluster.json``."""
 
     node: str
     datacenter: str
@@ -27,6 +29,11 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     """That of the secrets which all files have; 0: unknown."""
     authorities: tuple[bytes, ...] = ()
     """The fingerprints of the present authority and of former ones. ``fingerprint`` stays that of the admission."""
+    first_tokens: FirstTokens = FirstTokens()
+
+    def knows(self, fingerprint: bytes) -> bool:
+        """Whether this is an authority of the node's cluster."""
+        return fingerprint in (self.fingerprint, *self.authorities)
 
     def __repr__(self) -> str:
         return f"Papers({self.node!r})"

@@ -14,10 +14,10 @@ PREFIX: Final = "rostra1_"
 
 
 class Invite(msgspec.Struct, frozen=True, array_like=True):
-    """``addresses`` are admission ports. ``fingerprint`` is the SHA-256 of the authority's certificate. The servers believe only the
-    secret: they have their own record of the other fields."""
+    """``addresses`` are admission ports. ``fingerprint`` is the SHA-256 of the authority's certificate. ``expires_s`` 0: no end.
+    The servers believe only the secret: they have their own record of the other fields."""
 
-    addresses: Annotated[tuple[str, ...], msgspec.Meta(min_length=1)]
+    addresses: tuple[str, ...]
     fingerprint: bytes
     secret: str
     for_servers: bool

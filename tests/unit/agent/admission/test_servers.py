@@ -19,3 +19,4 @@ async def test_every_host_to_join_is_named_once_with_the_own_admission_port_and_
 
     listed.write_text("127.0.0.4:8301 127.0.0.2 127.0.0.5:99999")
     assert await admission_addresses(settings) == [*configured, "127.0.0.4:9303"]
+    assert (await admission_addresses(settings, ["localhost:1"]))[0] in ("127.0.0.1:1", "[::1]:1")

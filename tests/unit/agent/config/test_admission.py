@@ -61,7 +61,7 @@ def test_the_first_server_begins_no_log_once_it_knows_others(loaded: Load, tmp_p
     [
         (["-init"], "add -server"),
         (["-init", "-dev"], "leave -dev out"),
-        (["-server", "-init-from=file"], "add -server -init"),
+        (["-server", "-init-from=/nowhere"], "/nowhere: No such file"),
         (["-server", "-init", f"-invite={INVITE.text}"], "contradicts init"),
         (["-server", "-init", "-bootstrap-expect=3"], "leave bootstrap_expect out"),
         (["-server", "-init", "-hcl=acl { enabled = false }"], "leave acl.enabled out"),

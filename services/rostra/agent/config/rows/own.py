@@ -27,7 +27,8 @@ ROLES = (
 ADMISSION = (
     Key(WORKS, "init", Kind.BOOL, False, "This server begins a cluster with TLS, encrypted gossip and access control, and writes admin.env "
         "to its data folder. No effect at later starts.", flags=("init",), field="admission.init"),
-    Key(WORKS, "init_from", STRING, "", "With init: take the authority and the gossip keys from this backup.", flags=("init-from",),
+    Key(WORKS, "init_from", STRING, "", "The cluster.json of rostra init: this server joins that cluster, or begins it with the others "
+        "(bootstrap_expect). Or a backup, from which it begins a cluster alone. No effect at later starts.", flags=("init-from",),
         field="admission.init_from"),
     Key(WORKS, "invite", STRING, "", "Join the cluster that has printed this with rostra invite. No effect at later starts.",
         flags=("invite",), field="admission.invite", secret=True),

@@ -1,0 +1,144 @@
+"""Asks the servers of a cluster for admission."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
+from ssl import PEM_FOOTER, SSLContext
+from typing import Final
+
+from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
+from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.admission.servers import admission_addresses
+from rostra.agent.config import Settings
+from rostra.agent.tls.authority import fingerprint, first_certificate
+from rostra.agent.tls.connector import CertificateNames
+from rostra.common.admission.invitation import Invite
+from rostra.common.client_tls import client_context
+from rostra.errors import PermissionDenied, RostraError, Unavailable
+
+log = logging.getLogger("rostra.agent")
+
+TRY_AGAIN_S: Final = 2.0
+
+
+class Newcomer:
+    """Asks at the addresses of the invitation, and at the hosts of ``-retry-join``. Only a server that proves the authority of the
+    invitation gets its secret."""
+
+    def __init__(self, settings: Settings, invite: Invite) -> None:
+        self._settings = settings
+        self._invite = invite
+        self._name = CertificateNames.of(invite.datacenter, invite.domain).server
+        self._flag = "-invite" if settings.admission.invite else "-init-from"
+        self._logged = ""
+
+    async def admitted(self, request: Admit) -> Answer:
+        """Asks until a server decides. Raises ``RostraError`` for a refusal."""
+        while (answer := await self.ask_once(request)) is None:  # noqa: ASYNC110
+            await asyncio.sleep(TRY_AGAIN_S)
+        return answer
+
+    async def ask_once(self, request: Admit) -> Answer | None:
+        """Like ``admitted``, but returns None if no server can decide now."""
+        reasons: list[RostraError] = []
+        for address in await admission_addresses(self._settings, self._invite.addresses):
+            try:
+                return await ask(address, await self._context(address), self._name, request)
+            except PermissionDenied as error:
+                raise RostraError(f"{self._flag}: {error}") from None
+            except RostraError as error:
+                reasons.append(error)
+        self._end_if_hopeless(reasons := reasons or [Unavailable("no address of a server was found")])
+        if (reason := "; ".join(sorted(map(str, reasons)))) != self._logged:
+            self._logged = reason
+            log.warning("no server has admitted this node yet: trying again", extra={"reason": reason})
+        return None
+
+    async def finds_cluster(self) -> bool:
+        """Whether a server answers whose cluster has begun."""
+
+        async def has_begun(address: str) -> bool:
+            try:
+                return not (await ask(address, await self._context(address), self._name, ShowAuthority())).is_new
+            except RostraError:
+                return False
+
+        return any(await asyncio.gather(*map(has_begun, await admission_addresses(self._settings, self._invite.addresses))))
+
+    async def _context(self, address: str) -> SSLContext:
+        """Trusts the authority that has the fingerprint. The server is not verified yet, so its answer can only make this node go on to
+        the next one."""
+        answer = await ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        try:
+            shown = [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
+        except ValueError:
+            shown = []
+        if not shown:
+            raise Unavailable(f"{address}: it shows no authority")
+        authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
+        if authority is None:
+            raise RostraError(f"{address} is a server of another cluster: its authority lacks the fingerprint of the invitation")
+        if answer.is_new:
+            raise Unavailable(f"{address}: its cluster has not begun yet")
+        return client_context(authorities=authority.decode())
+
+    def _end_if_hopeless(self, reasons: Sequence[RostraError]) -> None:
+        """With ``-retry-join``, the next round may find other servers."""
+        if not self._settings.join.retry_join and not any(isinstance(each, Unavailable) for each in reasons):
+            raise RostraError(f"{self._flag}: {reasons[0]}")
+        if 0 < self._invite.expires_s < time.time():
+            ended = f"{datetime.fromtimestamp(self._invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
+            raise RostraError(f"{self._flag}: the invitation expired on {ended}, and no server answers: {reasons[0]}")
+
+
+class LateAdmission:
+    """A part of the process with consensus, on a server that has started with the secrets of ``cluster.json``. The cluster may have been
+    out of reach only. So the server goes on looking until it has a log. Once admitted, it gets the present secrets like any member that
+    was off."""
+
+    name = "admission"
+    ready = True
+
+    def __init__(self, settings: Settings, has_log: Callable[[], bool]) -> None:
+        keys = NodeKeys(settings)
+        papers = keys.folder.read_papers()
+        assert papers is not None, "the roles start after the admission"
+        secret = papers.first_tokens.server_invitation
+        self._newcomer = Newcomer(settings, Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain))
+        self._request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
+        self._has_log = has_log
+
+    async def start(self) -> None:
+        """Does nothing: there is nothing to bind."""
+
+    async def run(self) -> None:
+        """Raises ``RostraError`` if the cluster refuses this server."""
+        while not self._has_log():
+            if await self._newcomer.finds_cluster() and not self._has_log() and await self._newcomer.ask_once(self._request):
+                log.info("admitted to the cluster", extra={"as": "server"})
+                break
+            await asyncio.sleep(TRY_AGAIN_S)
+        await asyncio.Event().wait()
+
+    async def stop(self) -> None:
+        """Does nothing: there is nothing to close."""
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {}
+
+
+async def any_server(settings: Settings) -> str:
+    """The admission port of a server of any cluster at ``-retry-join``; empty if none answers."""
+
+    async def answering(address: str) -> str:
+        try:
+            await ask(address, client_context(is_verified=False), "server", ShowAuthority())
+        except RostraError:
+            return ""
+        return address
+
+    return next(filter(None, await asyncio.gather(*map(answering, await admission_addresses(settings)))), "")

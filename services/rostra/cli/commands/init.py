@@ -1,0 +1,139 @@
+"""``rostra init``: the secrets of a new cluster, before any agent runs."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import shlex
+import uuid
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.cli import exits
+from rostra.cli.files import FOR_OWNER
+from rostra.cli.flags import Parser
+from rostra.cli.output import print_line, reason_of
+from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
+from rostra.common.durable import make_folder, sync_folder
+from rostra.common.model.addresses import host_port
+from rostra.errors import BadRequest, Conflict, Unavailable
+
+ADMISSION_PORT: Final = 8303
+NAME_MAX: Final = 64
+"""Of the common name in a certificate (RFC 5280, appendix A.1)."""
+
+
+def run(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "init",
+        """
+        Writes the secrets of a new cluster into the folder DIR. It needs no agent, and overwrites no file.
+
+            cluster.json   for every server: rostra agent -init-from cluster.json
+            invite         for every client: rostra agent -invite-file invite
+            admin.env      a token that may do everything
+            authority.pem  verifies the certificates of the agents
+            backup.key     opens the backups; it belongs on no server
+        """,
+        arguments="DIR",
+        arguments_max=1,
+    )
+    parser.values(
+        "servers",
+        f"Names or addresses of the servers, with commas between them. NAME:PORT if their admission port is not {ADMISSION_PORT}. "
+        "Without it, every agent needs -retry-join.",
+        metavar="names",
+    )
+    parser.value("datacenter", "The name of the datacenter.", default="dc1", metavar="name")
+    parser.value("domain", "The domain of the cluster in DNS.", default="consul", metavar="name")
+    parser.switch("no-seal", "Do not seal backups, and write no backup.key. Whoever reads a backup can then act as a server.")
+    options = parser.parse(arguments)
+    if not options.arguments or not options.arguments[0]:
+        raise BadRequest("Give the folder for the secrets: rostra init DIR")
+    folder = options.arguments[0]
+    servers = tuple(dict.fromkeys(_address(each.strip()) for names in options.servers or () for each in names.split(",")))
+    datacenter, domain = _names(options.datacenter, options.domain)
+    from rostra.agent.admission.entry import new_heritage
+    from rostra.common.backup.seal import new_key
+
+    identity, seal_to = ("", "") if options.no_seal else new_key()
+    tokens = FirstTokens(str(uuid.uuid4()), str(uuid.uuid4()), str(uuid.uuid4()))
+    cluster = ClusterFile(datacenter, servers, replace(new_heritage(domain), seal_to=seal_to), tokens)
+    files = {
+        "cluster.json": cluster.text,
+        "invite": f"{cluster.invite(for_servers=False).text}\n",
+        "admin.env": f"export CONSUL_HTTP_TOKEN={tokens.management}\n",
+        "authority.pem": cluster.heritage.authority,
+        **({"backup.key": identity} if identity else {}),
+    }
+    _write_all(folder, files)
+    print_line(_next_steps(folder, cluster))
+    return exits.OK
+
+
+def _address(text: str) -> str:
+    from rostra.gossip.joining import split
+
+    with contextlib.suppress(BadRequest):
+        host, port = split(text, ADMISSION_PORT)
+        if re.fullmatch(r"[\w.-]{1,253}|[0-9A-Fa-f.]*:[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*", host, re.ASCII):
+            return host_port(host, port)
+    raise BadRequest(f"-servers: {text!r} is not NAME or NAME:PORT", field="servers")
+
+
+def _names(datacenter: str, domain: str) -> tuple[str, str]:
+    """As an agent checks and spells them."""
+    from rostra.agent.config import load
+    from rostra.agent.tls.connector import CertificateNames
+
+    settings = load(["-dev", f"-datacenter={datacenter}", f"-domain={domain}"], {}).settings
+    datacenter, domain = settings.identity.datacenter, settings.dns.domain
+    if len(name := CertificateNames.of(datacenter, domain).server) > NAME_MAX:
+        raise BadRequest(f"-datacenter, -domain: {name} is too long for a certificate: at most {NAME_MAX} characters", field="domain")
+    return datacenter, domain
+
+
+def _write_all(folder: str, files: Mapping[str, str]) -> None:
+    """Writes all files, or leaves none."""
+    paths = {os.path.join(folder, name): text for name, text in files.items()}
+    if present := next(filter(os.path.lexists, paths), None):
+        raise Conflict(f"{present} already exists: choose an empty folder. New secrets would not fit a cluster that has these")
+    with contextlib.ExitStack() as undo:
+        try:
+            if not os.path.isdir(folder):
+                make_folder(Path(folder))
+                undo.callback(os.rmdir, folder)
+            for path, text in paths.items():
+                with open(path, "xb", opener=lambda name, flags: os.open(name, flags, FOR_OWNER)) as file:
+                    undo.callback(os.unlink, path)
+                    file.write(text.encode())
+                    file.flush()
+                    os.fsync(file.fileno())
+            sync_folder(Path(folder))
+        except OSError as error:
+            raise Unavailable(f"Error writing {error.filename or folder}: {reason_of(error)}") from None
+        undo.pop_all()
+
+
+def _next_steps(folder: str, cluster: ClusterFile) -> str:
+    join = "" if cluster.servers else " -retry-join SERVER"
+    backups = (
+        "Keep backup.key safe, and away from the servers: no backup can be restored without it."
+        if cluster.heritage.seal_to
+        else "Backups are not sealed: whoever reads one can act as a server."
+    )
+    return f"""\
+Wrote the secrets of a new cluster to {folder}
+
+Copy cluster.json to each of three servers, and to no other machine. Start them in any order:
+    rostra agent -init-from cluster.json -bootstrap-expect 3{join} -data-dir /var/lib/rostra
+Copy invite to every other machine, and start it:
+    rostra agent -invite-file invite{join} -data-dir /var/lib/rostra
+To run commands on one of these machines, load the management token:
+    . {shlex.quote(os.path.join(os.curdir, folder, "admin.env"))}
+
+{backups}"""

@@ -1,0 +1,66 @@
+"""``cluster.json``: the secrets with which the servers of a new cluster start. Pure."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from typing import Any, Final
+
+import msgspec
+
+from rostra.common.admission.invitation import Invite
+from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.text_files import decode
+from rostra.errors import BadRequest
+
+VERSION: Final = 1
+MAX_BYTES: Final = 1 << 16
+
+
+class FirstTokens(msgspec.Struct, frozen=True, rename="pascal", omit_defaults=True):
+    """The secrets of the tokens that the first leader creates. Empty: there is no such token."""
+
+    management: str = ""
+    server_invitation: str = ""
+    client_invitation: str = ""
+
+    def __repr__(self) -> str:
+        return "FirstTokens()"
+
+
+class ClusterFile(msgspec.Struct, frozen=True, rename="pascal"):
+    """``servers`` has admission ports, and may be empty."""
+
+    datacenter: str
+    servers: tuple[str, ...]
+    heritage: Heritage
+    tokens: FirstTokens
+
+    def invite(self, *, for_servers: bool) -> Invite:
+        """An invitation without end."""
+        secret = self.tokens.server_invitation if for_servers else self.tokens.client_invitation
+        return Invite(self.servers, fingerprint_of(self.heritage.authority), secret, for_servers, 0, self.datacenter, self.heritage.domain)
+
+    @property
+    def text(self) -> str:
+        fields = {"Version": VERSION, **msgspec.to_builtins(self)}
+        return json.dumps({**fields, "Checksum": _checksum(fields)}, indent=2) + "\n"
+
+
+def read_cluster_file(data: bytes) -> ClusterFile:
+    """Raises ``BadRequest``, which repeats nothing of the file."""
+    try:
+        fields = json.loads(decode(data))
+        checksum, version = fields.pop("Checksum"), fields["Version"]
+        if checksum == _checksum(fields):
+            if version != VERSION:
+                raise BadRequest("a later version of rostra has written this file: upgrade this server", field="init_from")
+            return msgspec.convert(fields, ClusterFile)
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError, msgspec.ValidationError):
+        raise BadRequest("this is neither a backup nor a complete cluster.json of rostra init: copy it again", field="init_from") from None
+    raise BadRequest("the file was changed or damaged after rostra init wrote it: copy it again", field="init_from")
+
+
+def _checksum(fields: dict[str, Any]) -> str:
+    """Covers the values, not their layout. With one wrong character in a secret, a server would start and never find the others."""
+    return f"{zlib.crc32(json.dumps(fields, sort_keys=True).encode()):08x}"
