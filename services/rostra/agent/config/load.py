@@ -36,7 +36,7 @@ from rostra.agent.config.rules import (
     settle_watches,
 )
 from rostra.agent.config.settings import Settings
-from rostra.agent.config.tls import check_grpc_protocol, settle_tls, warn_of_plaintext
+from rostra.agent.config.tls import RENEWS_ITSELF, check_grpc_protocol, renewed_sections, settle_tls, warn_of_plaintext
 from rostra.agent.config.values import ALL_ROLES, from_text, shown
 from rostra.errors import ConfigError
 
@@ -146,7 +146,8 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     settle_http_timeouts(merged)
     settle_console(merged, diagnostics)
     tagged = settle_addresses(merged, machine, diagnostics)
-    settle_tls(merged, diagnostics)
+    renews_itself = RENEWS_ITSELF in admitted.extra
+    settle_tls(merged, diagnostics, renews_itself=renews_itself)
     public_grpc = settle_public_grpc(merged, diagnostics)
     check_grpc_protocol(merged, diagnostics)
     settle_access(merged, diagnostics)
@@ -166,6 +167,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
         "watches": settle_watches(merged, diagnostics),
         **public_grpc,
         **admitted.extra,
+        **renewed_sections(merged, renews_itself=renews_itself),
         **settle_issuing(merged, admitted, diagnostics),
         **settle_audit(merged, diagnostics),
     }

@@ -10,6 +10,7 @@ from typing import Final
 
 from rostra.agent.config.addresses.machine import is_local, is_unspecified
 from rostra.agent.config.cipher_suites import openssl_names
+from rostra.agent.config.key import Value
 from rostra.agent.config.keys import SETTINGS
 from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics
@@ -26,10 +27,17 @@ FILES: Final = ("ca_file", "ca_path", "cert_file", "key_file")
 DEMANDS: Final = ("verify_incoming", "verify_outgoing", "verify_server_hostname")
 OLDER_VERSIONS: Final = {"tls10": "tlsv1_0", "tls11": "tlsv1_1", "tls12": "tlsv1_2", "tls13": "tlsv1_3"}
 AGENTS: Final = "internal_rpc"
+RENEWS_ITSELF: Final = f"tls.{AGENTS}.renews_itself"
 
 
-def settle_tls(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Decides the effective values of every section. Must run after ``settle_addresses``."""
+def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool) -> None:
+    """Decides the effective values of every section. ``renews_itself``: the node gets its certificate from the cluster. Must run after
+    ``settle_addresses``."""
+    if renews_itself:
+        _lend_certificate(merged)
+    elif merged.values["tls.grpc.use_auto_cert"]:
+        advice = "tls.grpc.use_auto_cert is not used without auto_encrypt.tls, -init or -invite"
+        diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), advice)
     for section in SECTIONS:
         _inherit(merged, section)
         _check_files(merged, section, diagnostics)
@@ -40,6 +48,24 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics) -> None:
         _check_clients(merged, section, diagnostics)
     _check_ports(merged, diagnostics)
     _check_use_in_checks(merged, diagnostics)
+
+
+def _lend_certificate(merged: Merged) -> None:
+    """Gives the node's certificate to each port for programs that asks for TLS and has no certificate."""
+    values = merged.values
+    asks = {"https": values["ports.https"] > 0 or values["ports.dns_tls"] > 0, "grpc": values["tls.grpc.use_auto_cert"]}
+    for section in asks:
+        if asks[section] and not any(values[f"{prefix}cert_file"] for prefix in (f"tls.{section}.", "tls.defaults.", "")):
+            for name in ("cert_file", "key_file"):
+                merged.derive(f"tls.{section}.{name}", values[f"tls.{AGENTS}.{name}"], merged.origins[f"tls.{AGENTS}.{name}"])
+                merged.given.add(f"tls.{section}.{name}")
+
+
+def renewed_sections(merged: Merged, *, renews_itself: bool) -> dict[str, Value]:
+    """Marks the sections that have the node's own certificate, so that they follow its renewals. Must run after ``settle_public_grpc``,
+    which may give the certificate of HTTPS to the gRPC port."""
+    own = merged.values[f"tls.{AGENTS}.cert_file"]
+    return {f"tls.{each}.renews_itself": True for each in SECTIONS if renews_itself and merged.values[f"tls.{each}.cert_file"] == own}
 
 
 def _inherit(merged: Merged, section: str) -> None:

@@ -50,7 +50,7 @@ ADDRESS_KEYS = (
     Key(WORKS, "addresses.http", ADDRESSES, (), "Addresses of HTTP, or unix://PATH; client_addr if not given.",
         field="addresses.http", takes_sockets=True),
     Key(WORKS, "addresses.https", ADDRESSES, (), "Addresses of HTTPS, or unix://PATH; client_addr if not given.",
-        field="addresses.https", takes_sockets=True),
+        flags=("https-bind",), field="addresses.https", takes_sockets=True),
     Key(WORKS, "addresses.grpc", ADDRESSES, (), "Addresses of the public gRPC door, or unix://PATH; client_addr if not given.",
         field="addresses.grpc", takes_sockets=True),
     Key(HARMLESS, "addresses.grpc_tls", ADDRESSES, (), "Addresses of gRPC with TLS.", note=NO_SECOND),

@@ -121,7 +121,7 @@ TLS = (
     Key(WORKS, "tls.defaults.verify_server_hostname", BOOL, False, "Servers need a certificate for server.DATACENTER.DOMAIN."),
     Key(WORKS, "tls.internal_rpc.verify_server_hostname", BOOL, False, "Servers need a certificate for server.DATACENTER.DOMAIN.",
         field="tls.internal_rpc.verify_server_hostname"),
-    Key(WORKS, "tls.grpc.use_auto_cert", BOOL, False, "Use the certificate of auto_encrypt, unless the port has one."),
+    Key(WORKS, "tls.grpc.use_auto_cert", BOOL, False, "Use the certificate that the node gets from the cluster, unless the port has one."),
     *(Key(WORKS, path, kind, default, text, deprecated=f"tls.defaults.{path}") for path, kind, default, text in _MATERIAL),
     Key(WORKS, "tls_min_version", STRING, "tls12", "Oldest TLS version.", choices=("tls10", "tls11", "tls12", "tls13", *_VERSIONS),
         deprecated="tls.defaults.tls_min_version"),
