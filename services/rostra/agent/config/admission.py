@@ -40,8 +40,6 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
     """Sets what follows from ``-init``, from the invitation, or from an earlier admission."""
     values = merged.values
     asked = [path for path in ("init" if values["init"] else "init_from", "invite", "invite_file") if values[path]]
-    if values["tls.grpc.use_auto_cert"] and not values["auto_encrypt.tls"]:
-        diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), "tls.grpc.use_auto_cert is not used without auto_encrypt.tls")
     if len(asked) > 1:
         diagnostics.problem(merged.origin(asked[1]), f"{asked[1]} contradicts {asked[0]}: leave one of them out")
     if is_dev or not values["data_dir"]:
@@ -208,7 +206,7 @@ def _give(merged: Merged, path: str, value: Value, origin: str = ORIGIN) -> None
 
 
 def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnostics) -> Admitted:
-    """A client gets its certificate from a server. As in Consul, HTTPS has it too, unless it has one of its own."""
+    """A client gets its certificate from a server."""
     values = merged.values
     if not values["auto_encrypt.tls"]:
         return Admitted()
@@ -220,15 +218,9 @@ def _auto_encrypt(merged: Merged, folder: AdmissionFolder, diagnostics: Diagnost
             ip_address(text)
         except ValueError:
             diagnostics.problem(merged.origin("auto_encrypt.ip_san"), f"auto_encrypt.ip_san: {shown(text)} is not an IP address")
-    sections = [AGENTS]
-    if values["ports.https"] > 0 and not any(values[f"{prefix}cert_file"] for prefix in ("tls.https.", "tls.defaults.", "")):
-        sections.append("tls.https")
-    if values["tls.grpc.use_auto_cert"] and not any(values[f"{prefix}cert_file"] for prefix in ("tls.grpc.", "tls.defaults.", "")):
-        sections.append("tls.grpc")
-    for section in sections:
-        _give(merged, f"{section}.cert_file", str(folder.certificate), merged.origins["auto_encrypt.tls"])
-        _give(merged, f"{section}.key_file", str(folder.key), merged.origins["auto_encrypt.tls"])
-    return Admitted({f"{section}.renews_itself": True for section in sections})
+    _give(merged, f"{AGENTS}.cert_file", str(folder.certificate), merged.origins["auto_encrypt.tls"])
+    _give(merged, f"{AGENTS}.key_file", str(folder.key), merged.origins["auto_encrypt.tls"])
+    return Admitted({f"{AGENTS}.renews_itself": True})
 
 
 def settle_credential_lifetime(merged: Merged, diagnostics: Diagnostics) -> None:
