@@ -167,6 +167,8 @@ class _Agent:
         gossip = GossipClient(wiring.channel("gossip"))
         has_remote_gossip = not wiring.is_here("gossip") and wiring.addresses("gossip")
         identity = await self._fetch_identity(gossip) if has_remote_gossip else self._decide_identity(folder)
+        if has_remote_gossip and not identity.server and "upstreams.catalog" not in self._loaded.given:
+            settings = wiring.use_servers()
         node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
         control = Control(
             identity,

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import cast
 
 from grpc import aio
+from msgspec.structs import replace
 
 from rostra.agent.config import Settings
 from rostra.agent.config.roles import SERVER_ROLES
@@ -30,6 +31,14 @@ class Wiring:
         self._held: dict[str, HeldChannel] = {}
         self._elsewhere: dict[str, SecureConnector] = {}
         self._channels: dict[tuple[str, bool], aio.Channel] = {}
+
+    def use_servers(self) -> Settings:
+        """For a single role whose node turns out to be a client: it finds the catalogs by gossip, unless the data folder has one (an
+        observer). Returns the settings that apply from now on."""
+        roles = self._settings.roles
+        if len(roles.catalog) == 1 and SERVER_ROLES.isdisjoint(roles.run) and not Path(roles.catalog[0].removeprefix("unix:")).exists():
+            self._settings = replace(self._settings, roles=replace(roles, catalog=(), catalog_by_gossip=True))
+        return self._settings
 
     def is_here(self, role: str) -> bool:
         """Whether the role runs in this process."""
