@@ -51,6 +51,7 @@ DESCRIPTIONS: Final = {
     "tag": "List only instances with this tag. May be repeated; all must match.",
     "passing": "List only instances whose checks all pass.",
     "cached": "Answer from this agent's view, as Consul does from its cache.",
+    "pem": "true: answer with the certificates in PEM instead of JSON.",
     "enable": "true or false; required.",
     "dns": "DNS message in base64url, without padding; required.",
     "expanded": "Also show the policies and roles of the token.",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from types import SimpleNamespace
 
@@ -12,6 +12,7 @@ import msgspec
 import pytest
 from prometheus_client import REGISTRY
 
+from rostra.common.model.authorities import Authorities
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
@@ -121,6 +122,7 @@ class World:
         self.console = SmallConsole()
         self.explanations = SmallExplanations()
         self.acl: AccessClient | None = None
+        self.authorities: Callable[[], Authorities] | None = None
         self.drain_s = 0.0
         self._connections: list[Connection] = []
         self._shown = {way: requests_shown(way) for way in ("memo", "view", "catalog")}
@@ -162,6 +164,7 @@ class World:
             queries=self.queries,
             console=self.console,
             acl=self.acl,
+            authorities=self.authorities,
         )
         return GatewayRole(backends, settings)
 

@@ -9,4 +9,5 @@
 ``office``   answers its requests
 ``renewal``  renews the certificate while the node runs
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
+``authority_files``  reads the authorities that programs fetch
 """

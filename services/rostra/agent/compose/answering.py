@@ -283,7 +283,9 @@ def _raft_info(assembly: Assembly, hub: Hub) -> RaftInProcess | RaftByConsensus 
 
 
 def _gateway_role(assembly: Assembly) -> GatewayRole:
+    from rostra.agent.admission.authority_files import AuthorityFiles
     from rostra.agent.compose.gateway import gateway_settings
+    from rostra.common.admission.folder import AdmissionFolder
     from rostra.gateway.api.base.upstreams import Backends
     from rostra.gateway.role import GatewayRole
 
@@ -313,6 +315,7 @@ def _gateway_role(assembly: Assembly) -> GatewayRole:
         acl=AccessClient(assembly.servers) if assembly.tokens is not None else None,
         processes=assembly.control.node.processes,
         other_metrics=assembly.control.node.metrics,
+        authorities=AuthorityFiles(AdmissionFolder(settings.server.data_dir)).read if settings.keeps_certificates else None,
         callers=hub.callers,
         tokens=assembly.tokens,
         unreached=lambda: "" if hub.upstream else str(hub.no_leader_error()),

@@ -16,6 +16,7 @@
 ``queries``        prepared queries; with ``query_templates``, which puts parts of a name into their texts
 ``access``         the records of access control: policies, roles, tokens, auth methods, binding rules
 ``admission``      the gossip tag of a server that admits, and the keys that a new server gets
+``authorities``    the authorities of a cluster, as programs fetch them
 ``secret``         what the secret of a token may be
 ``check_kinds``    registry: one row for each kind of health check
 ``plain``          finds the host and port in an address that was written as a URL or with a port

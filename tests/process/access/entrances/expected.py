@@ -12,6 +12,8 @@ PUBLIC: Final = {
     "GET /v1/openapi.json": "the description of the API",
     "GET /v1/openapi.html": "the same",
     "GET /v1/agent/version": "the description of the API has it too, and Consul asks for no right either",
+    "GET /v1/connect/ca/roots": "programs need the authority before they can send a token, as in Consul",
+    "GET /v1/agent/connect/ca/roots": "the same",
     "GET /dns-query": "the agent's token for DNS decides",
     "POST /dns-query": "the same",
     "DnsService/Query": "the same",

@@ -39,6 +39,8 @@ GET /v1/kv/?recurse&stale
 GET /v1/query/laurel/execute?cached
 GET /v1/agent/version
 GET /v1/agent/processes
+GET /v1/connect/ca/roots
+GET /v1/agent/connect/ca/roots?pem=true
 GET /v1/agent/metrics?format=prometheus
 PUT /v1/agent/check/warn/clover
 PUT /v1/agent/check/fail/clover

@@ -22,6 +22,7 @@ ADMITTED: Final = (
     b"no invitation has this ID",
     b"this cluster does not keep its secrets",
     b"this cluster has no admitted nodes",
+    b"/connect/ca/roots is not served",
     b"a client is not in the WAN pool",
     b"it did not answer in time",
 )

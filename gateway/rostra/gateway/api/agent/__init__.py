@@ -2,11 +2,13 @@
 
 ``agent``           the agent itself, with the JSON of its ``members`` and ``metrics``
 ``local``           services and checks of this agent
+``authorities``     ``/v1/connect/ca/roots``
 ``events``          ``/v1/event``
 ``dns_over_https``  ``/dns-query``
 """
 
 from rostra.gateway.api.agent.agent import AgentEndpoints
+from rostra.gateway.api.agent.authorities import AuthorityEndpoints
 from rostra.gateway.api.agent.dns_over_https import DnsOverHttps
 from rostra.gateway.api.agent.events import EventEndpoints
 from rostra.gateway.api.agent.local import LocalEndpoints
@@ -15,4 +17,5 @@ from rostra.gateway.api.base.subject import Context
 
 
 def routes(context: Context) -> list[Route]:
-    return [route for subject in (AgentEndpoints, LocalEndpoints, EventEndpoints, DnsOverHttps) for route in subject(context).routes()]
+    subjects = (AgentEndpoints, LocalEndpoints, EventEndpoints, DnsOverHttps, AuthorityEndpoints)
+    return [route for subject in subjects for route in subject(context).routes()]

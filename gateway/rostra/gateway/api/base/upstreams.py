@@ -8,6 +8,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from rostra.common.access.operations import GossipOperation
+from rostra.common.model.authorities import Authorities
 from rostra.common.model.processes import NodeProcess
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -84,6 +85,8 @@ class Backends(Struct, frozen=True, kw_only=True):
     """Returns why this process reaches no catalog; empty: it reaches one."""
     other_metrics: Callable[[], Awaitable[OtherMetrics]] | None = None
     """Asks the node's other processes for their metrics."""
+    authorities: Callable[[], Authorities] | None = None
+    """Returns the authorities that programs must trust. None: the cluster issues no certificates."""
     authorize: Authorize | None = None
     default_token: Callable[[], str] = lambda: ""
     """Returns the token of requests that have none."""

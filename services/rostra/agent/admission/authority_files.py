@@ -1,0 +1,74 @@
+"""Reads the authorities that programs must trust from the files of the node. Every process of the node sees the same ones."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from rostra.agent.file_watch import Stamps, stamps_of
+from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.model.authorities import Authorities, Authority
+from rostra.errors import Unavailable
+
+KEEP_S: Final = 0.25
+"""Callers need no token, so their number must not decide how often the disk is asked."""
+
+
+class AuthorityFiles:
+    def __init__(self, folder: AdmissionFolder, clock: Callable[[], float] = time.monotonic) -> None:
+        self._folder = folder
+        self._clock = clock
+        self._look_at = 0.0
+        self._stamps: Stamps = {}
+        self._found = Authorities(0, ())
+
+    def read(self) -> Authorities:
+        """Raises ``Unavailable`` if none is known."""
+        if (now := self._clock()) >= self._look_at:
+            self._look()
+            self._look_at = now + KEEP_S
+        if not self._found.all:
+            raise Unavailable("this agent knows no authority yet: it has not got its certificate from a server")
+        return self._found
+
+    def _look(self) -> None:
+        folder = self._folder
+        stamps = stamps_of([folder.certificate, folder.authority, folder.client_authorities])
+        if stamps == self._stamps:
+            return
+        try:
+            own = folder.certificate.read_bytes() if folder.certificate in stamps else b""
+            found = _parsed([file.read_bytes() for file in stamps if file != folder.certificate], own)
+        except (OSError, ValueError) as error:
+            raise Unavailable(f"the authorities of this agent cannot be read: {type(error).__name__}") from None
+        self._stamps = stamps
+        if found != self._found.all:  # the time of the files, so that a restart does not take the index back
+            written_ms = max((modified_ns for _, _, modified_ns, _ in stamps.values()), default=0) // 10**6
+            self._found = Authorities(max(written_ms, self._found.index + 1), found)
+
+
+def _parsed(files: list[bytes], own: bytes) -> tuple[Authority, ...]:
+    """The active one is first. A server with ``auto_encrypt`` has no ``own`` certificate here: the active one is that which it signs
+    with."""
+    from cryptography import x509
+    from cryptography.hazmat.primitives.hashes import SHA1
+    from cryptography.hazmat.primitives.serialization import Encoding
+
+    found = list(dict.fromkeys(each for data in files for each in x509.load_pem_x509_certificates(data)))
+    if own:
+        issuer = x509.load_pem_x509_certificate(own).issuer
+        found.sort(key=lambda each: each.subject != issuer)
+    return tuple(
+        Authority(
+            pem=each.public_bytes(Encoding.PEM).decode(),
+            digest=each.fingerprint(SHA1()),  # noqa: S303 (a name, not a proof)
+            name=each.subject.rfc4514_string(),
+            serial=each.serial_number,
+            key_id=x509.SubjectKeyIdentifier.from_public_key(each.public_key()).digest,
+            begins=each.not_valid_before_utc,
+            ends=each.not_valid_after_utc,
+            is_active=each is found[0],
+        )
+        for each in found
+    )

@@ -1,0 +1,74 @@
+"""``/v1/connect/ca/roots``, from the files of a node."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+from collections.abc import AsyncIterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+
+from rostra.agent.admission.authority_files import AuthorityFiles
+from rostra.agent.tls.authority import make_authority, make_certificate
+from rostra.agent.tls.material import utc_now
+from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.durable import replace_file
+from tests.support.waiting import until
+
+from ...conftest import World
+
+ROOTS = "/v1/connect/ca/roots"
+OLD, NEW = (make_authority(utc_now() - timedelta(days=1), 9) for _ in range(2))
+CONSULS_FIELDS = """ID Name SerialNumber SigningKeyID ExternalTrustDomain NotBefore NotAfter RootCert IntermediateCerts Active
+PrivateKeyType PrivateKeyBits CreateIndex ModifyIndex"""
+"""As Consul 1.8.7 answers."""
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> AdmissionFolder:
+    found = AdmissionFolder(tmp_path)
+    found.path.mkdir()
+    return found
+
+
+@pytest.fixture
+async def issuing(folder: AdmissionFolder) -> AsyncIterator[World]:
+    world = World()
+    world.authorities = AuthorityFiles(folder, itertools.count().__next__).read
+    await world.start()
+    yield world
+    await world.stop()
+
+
+async def test_it_lists_each_authority_once_with_the_nodes_issuer_first(issuing: World, folder: AdmissionFolder) -> None:
+    folder.authority.write_bytes(OLD.certificate + NEW.certificate)
+    folder.client_authorities.write_bytes(OLD.certificate)
+    folder.certificate.write_bytes(make_certificate(NEW, "client", utc_now(), 1, ["n"]).certificate)
+    found = (await issuing.get("/v1/agent/connect/ca/roots?pem=0")).json
+    assert [(each["RootCert"].encode(), each["Active"]) for each in found["Roots"]] == [(NEW.certificate, True), (OLD.certificate, False)]
+    first = found["Roots"][0]
+    assert (list(first), first["ID"], first["SerialNumber"] < 2**64) == (CONSULS_FIELDS.split(), found["ActiveRootID"], True)
+    pem = await issuing.get(f"{ROOTS}?pem=true")
+    assert (pem.body, pem.headers["content-type"]) == (NEW.certificate + OLD.certificate, "application/pem-certificate-chain")
+    assert [(await issuing.get(f"{ROOTS}?{query}")).status for query in ("pem=perhaps", "dc=dc2", "index=x")] == [400, 400, 400]
+
+
+async def test_a_blocking_query_ends_when_the_list_changes(issuing: World, folder: AdmissionFolder) -> None:
+    replace_file(folder.authority, OLD.certificate)
+    index = (await issuing.get(ROOTS)).index
+    replace_file(folder.authority, OLD.certificate)
+    assert (await issuing.get(f"{ROOTS}?index={index}&wait=1ms")).index == index
+    waiting = asyncio.ensure_future(issuing.get(f"{ROOTS}?index={index}&pem=true"))
+    await until(lambda: issuing.blocked == 1)
+    replace_file(folder.client_authorities, NEW.certificate)
+    answer = await waiting
+    assert (answer.body, answer.index > index) == (OLD.certificate + NEW.certificate, True)
+
+
+async def test_unknown_authorities_are_an_error_and_no_empty_list(issuing: World, folder: AdmissionFolder) -> None:
+    assert "no authority yet" in (await issuing.get(f"{ROOTS}?pem=true")).text
+    folder.authority.write_text("damaged")
+    answer = await issuing.get(ROOTS)
+    assert (answer.status, "cannot be read" in answer.text) == (500, True)
