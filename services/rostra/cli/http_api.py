@@ -27,7 +27,8 @@ TIMEOUT_S = 60.0
 """For one answer: well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""
 BLOCK_TIMEOUT_S = 12 * 60.0
 """For the answer of a blocking query: well above the 10 minutes, and a sixteenth more, that it may wait."""
-OK, NOT_FOUND = 200, 404
+OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
+HOW_TO_SIGN_IN = "Set CONSUL_HTTP_TOKEN, or load admin.env or a file that rostra grant has made."
 FILTERED_HEADER = "x-consul-results-filtered-by-acls"
 """An agent sends it with the value ``true`` if it has left out what the token may not read."""
 EMPTY = (b"", b"[]", b"{}", b"null")
@@ -87,6 +88,15 @@ class Api:
         self._scope: dict[str, str] = {"dc": given["datacenter"]} if given.get("datacenter") else {}
         if given.get("stale"):
             self._scope["stale"] = ""
+
+    @property
+    def has_token(self) -> bool:
+        """Whether a flag or a variable gives a token."""
+        return bool(self._token_source)
+
+    @property
+    def settings(self) -> Settings:
+        return self._settings
 
     def get(self, path: str, doing: str, kind: type[list[Any]] | type[dict[str, Any]], query: Query | None = None) -> Any:
         """What the agent answers, decoded from JSON: a list or an object, empty where the agent says ``null``."""

@@ -71,6 +71,7 @@ CLIENTS = {
     "event": "Send an event to the agents of a datacenter",
     "explain": "Show why instances of a service are not in DNS",
     "force-leave": "Mark a failed member as left",
+    "grant": "Give a person the address, the authority and a token, in one file",
     "info": "Show an agent's counters",
     "invite": "Print an invitation with which new machines join the cluster",
     "invite list": "List the invitations that are valid",
@@ -110,6 +111,7 @@ CLIENTS = {
     "rotate authority": "Replace the authority and all certificates while the cluster runs",
     "rotate gossip-key": "Replace the gossip key while the cluster runs",
     "rotate status": "Show the progress of a change of the gossip key or the authority",
+    "rotate token": "Replace the management token",
     "rtt": "Estimate the round-trip time between two nodes",
     "services deregister": "Remove services from an agent",
     "services register": "Register services with an agent",
@@ -151,7 +153,7 @@ ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; ros
 """Stands for the many ``acl`` commands in the overview."""
 COMMANDS = {**CLIENTS, **TOOLS}
 """Those that run to their end."""
-NOT_ON_WINDOWS = frozenset({"completion", "init", "lock", "move back", "move check", "validate", "watch"})
+NOT_ON_WINDOWS = frozenset({"completion", "init", "lock", "move back", "move check", "rotate token", "validate", "watch"})
 """They signal other programs, or load parts of the agent."""
 WIDTH = 120
 """Of help that goes to a file."""

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import Api
+from rostra.cli.http_api import FORBIDDEN, Api, Refused
 from rostra.cli.output import print_line
+from rostra.errors import PermissionDenied
 
 
 def run(arguments: Sequence[str]) -> int:
@@ -16,6 +17,13 @@ def run(arguments: Sequence[str]) -> int:
     )
     add_http_flags(parser)
     options = parser.parse(arguments)
-    Api(options).put("/v1/agent/leave", "leaving")
+    api = Api(options)
+    try:
+        api.put("/v1/agent/leave", "leaving")
+    except Refused as refused:
+        if refused.code != FORBIDDEN or api.has_token:
+            raise
+        advice = "Give a token with agent:write (-token, CONSUL_HTTP_TOKEN), or stop a client agent with Ctrl-C or SIGTERM: it then leaves"
+        raise PermissionDenied(f"{refused}. {advice}") from None
     print_line("Graceful leave complete")
     return exits.OK

@@ -8,8 +8,8 @@ from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import Api
-from rostra.cli.output import print_json, print_table
+from rostra.cli.http_api import HOW_TO_SIGN_IN, Api
+from rostra.cli.output import complain, print_json, print_table
 from rostra.errors import BadRequest
 from rostra.version import own_version
 
@@ -37,7 +37,10 @@ def run(arguments: Sequence[str]) -> int:
     except re.error as error:
         raise BadRequest(f"Failed to compile the -status expression {options.status!r}: {error}", field="status") from None
     query = {"segment": options.segment, **({"wan": "1"} if options.wan else {}), **({"filter": options.filter} if options.filter else {})}
-    found: list[Member] = Api(options).get("/v1/agent/members", "retrieving members", list, query)
+    api = Api(options)
+    found: list[Member] = api.get("/v1/agent/members", "retrieving members", list, query)
+    if not found and not (api.has_token or options.filter or options.wan):  # an agent is always a member itself
+        complain(HOW_TO_SIGN_IN)
     members = [member for member in found if status.search(status_of(member))]
     if options.format == "json":
         print_json(members)

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import Api, Refused
-from rostra.cli.output import GAP, print_json, print_table, print_text
+from rostra.cli.http_api import FORBIDDEN, HOW_TO_SIGN_IN, Api, Refused
+from rostra.cli.output import GAP, complain, print_json, print_table, print_text
 from rostra.common.terminal import width
 from rostra.errors import Unavailable
 
@@ -51,11 +51,14 @@ def run(arguments: Sequence[str]) -> int:
     add_http_flags(parser)
     parser.value("format", "json: one object, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
-    status = _ask(Api(options))
+    api = Api(options)
+    status = _ask(api)
     if options.format == "json":
         print_json(status)
     else:
         _show(status)
+        if status["hidden"] and not api.has_token:
+            complain(f"No token was given. {HOW_TO_SIGN_IN}")
     return exits.OK if status["state"] == "passing" else exits.NOT_WELL
 
 
@@ -75,6 +78,8 @@ def _ask(api: Api) -> Status:
             )
             return _only("servers", "critical", "This node reaches no catalog of a server, so it cannot check the token.", advice)
         advice = "Check the token (-token, CONSUL_HTTP_TOKEN) and the agent's log."
+        if refused.code == FORBIDDEN and not api.has_token:
+            advice = f"No token was given. {HOW_TO_SIGN_IN}"
         return _only("access", "unknown", f"The agent refuses with status {refused.code}: {refused.reason}.", advice)
     except ValueError:
         status = None

@@ -1,0 +1,248 @@
+"""``rostra grant``: writes one file with all that a person needs to reach the cluster: an address, the authority and a token."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import shlex
+import tempfile
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
+from ipaddress import ip_address
+from typing import Final, NamedTuple
+
+from rostra.cli import exits
+from rostra.cli.access_objects import POLICIES, TOKENS, AccessObjects, Object
+from rostra.cli.files import FOR_OWNER, text_of, write_new
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
+from rostra.cli.output import complain, print_line
+from rostra.client.errors import BadSetting
+from rostra.client.settings import Agent
+from rostra.common.durations import format_duration
+from rostra.errors import BadRequest, Conflict, RostraError, Unavailable
+
+READ_ONLY: Final = "people-read-only"
+RULES: Final = """\
+operator = "read"
+agent_prefix "" { policy = "read" }
+node_prefix "" { policy = "read" }
+service_prefix "" { policy = "read" }
+session_prefix "" { policy = "read" }
+query_prefix "" { policy = "read" }
+"""
+"""Without the keyring, tokens, keys and events: these may have secrets."""
+FOLDER: Final = ".config/rostra"
+"""For the authority, in the person's home folder."""
+HTTPS_PORT: Final = 8501
+NOT_SERVED: Final = 501
+PROBE_S: Final = 3.0
+NO_HTTPS: Final = f"""\
+No agent was found that offers HTTPS to other machines. Add these flags to the servers, and restart them one after the other:
+
+    -https-bind 0.0.0.0 -https-port {HTTPS_PORT} -ui
+
+If another agent or port offers it, name it with -addr. For commands on the machines of the cluster, use -addr http://127.0.0.1:8500."""
+_CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----")
+
+
+class Way(NamedTuple):
+    """How a person reaches an agent. ``server_name`` is empty if the certificate has the host of ``url``. ``console`` is the console's
+    address, or says why there is none."""
+
+    url: str
+    authorities: str = ""
+    server_name: str = ""
+    console: str = "not checked"
+
+
+def run(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "grant",
+        """
+        Creates a token for a person, and writes it to NAME.env with an agent's address and the cluster's authority. The file is a secret.
+        The person loads it in a shell, and can then use rostra, Consul's commands, curl and rostra.client:
+
+            rostra grant alice
+
+            . ./alice.env && rostra members
+
+        To undo it, delete the token. The output and the file have the command for that.
+        """,
+        arguments="NAME",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.switch("read-only", "May read nodes, services and the state of the cluster, but no keys, tokens or gossip keys. This is the "
+                  "default, unless -admin, -policy or -role is given.")  # fmt: skip
+    parser.switch("admin", "May do everything, also read every secret of the cluster.")
+    parser.values("policy", "Has this policy; may be repeated.", metavar="name")
+    parser.values("role", "Has this role; may be repeated.", metavar="name")
+    parser.duration("ttl", "How long the token is valid, 1m to 24h; until it is deleted if it is not given.")
+    parser.value("addr", f"Where the person reaches an agent, as HOST:PORT. By default, the HTTPS port of this agent, or port {HTTPS_PORT} "
+                 "of a server.", metavar="address")  # fmt: skip
+    parser.value("file", "The file to write, instead of NAME.env.", metavar="path")
+    options = parser.parse(arguments)
+    name = "".join(options.arguments)
+    if not re.fullmatch(r"\w[\w.@+-]{0,63}", name):
+        raise BadRequest("Give the person's NAME: at most 64 letters, digits and inner . - _ + @", field="NAME")
+    if options.admin and options.read_only:
+        raise BadRequest("-admin contradicts -read-only: leave one of them out", field="admin")
+    path = options.file or f"{name}.env"
+    if os.path.lexists(path):
+        raise Conflict(f"{path} already exists.")
+    api = Api(options)
+    way = _way(api, _checked(options.addr) if options.addr else None)
+    tokens = AccessObjects(api, TOKENS)
+    token = tokens.create(_wish(api, name, options))
+    undo = f"rostra acl token delete -id {token['AccessorID']}"
+    try:
+        write_new(path, _script(name, way, token["SecretID"], undo).encode(), FOR_OWNER)
+    except RostraError:
+        tokens.delete(token["AccessorID"])
+        raise
+    rights = ", ".join(link["Name"] for field in ("Policies", "Roles") for link in token.get(field) or ())
+    until = f"{token['ExpirationTime'][:19].replace('T', ' ')} UTC" if options.ttl else "the token is deleted"
+    print_line(f"Wrote {path}. It is a secret: send it to {name} in a safe way.")
+    for label, text in (("Address", way.url), ("Console", way.console), ("Rights", rights), ("Valid until", until), ("To undo", undo)):
+        print_line(f"{label + ':':<13}{text}")
+    return exits.OK
+
+
+def _wish(api: Api, name: str, options: Namespace) -> Object:
+    policies = [*options.policy, *(["global-management"] if options.admin else [])]
+    if options.read_only or not (policies or options.role):
+        _provide_read_only(api)
+        policies.append(READ_ONLY)
+    return {
+        "Description": f"Granted to {name}",
+        "Policies": [{"Name": each} for each in policies],
+        "Roles": [{"Name": each} for each in options.role],
+        **({"ExpirationTTL": format_duration(options.ttl)} if options.ttl else {}),
+    }
+
+
+def _provide_read_only(api: Api) -> None:
+    policies = AccessObjects(api, POLICIES)
+    found = next((each for each in policies.all() if each["Name"].lower() == READ_ONLY), None)
+    if found is None:
+        policies.create({"Name": READ_ONLY, "Description": "The default of rostra grant", "Rules": RULES})
+    elif policies.read(found["ID"])["Rules"] != RULES:
+        complain(f"Warning: the policy {READ_ONLY} was changed: rostra acl policy read -name {READ_ONLY} shows what it permits")
+
+
+def _checked(address: str) -> Agent:
+    try:
+        agent = Agent(address if "://" in address else f"https://{address}", is_tls_asked_for=False)
+    except BadSetting as error:
+        raise BadRequest(str(error).replace("address", "-addr", 1), field="addr") from None
+    if not agent.url.isprintable():
+        raise BadRequest("-addr has a control character", field="addr")
+    if not (agent.is_tls or agent.socket_path or _is_loopback(agent.host)):
+        raise BadRequest(f"-addr {address}: the token would cross the network in plain text: use https://", field="addr")
+    return agent
+
+
+def _way(api: Api, given: Agent | None) -> Way:
+    """Tries the addresses as the person would. One that is given may be closed to this machine, so its failure is only a warning."""
+    if given is not None and not given.is_tls:
+        return Way(given.url)
+    own = api.get("/v1/agent/self", "reading the agent's addresses", dict)
+    authorities = _authorities(api)
+    of_servers = f"server.{own['Config']['Datacenter']}.{own['DebugConfig'].get('DNSDomain', 'consul').removesuffix('.')}"
+    reasons = []
+    for url in [given.url] if given else dict.fromkeys(_candidates(api, own)):
+        try:
+            return _probed(Way(url, authorities), ("", of_servers, os.environ.get("CONSUL_TLS_SERVER_NAME", "")))
+        except Unavailable as error:
+            reasons.append(str(error))
+    if given is None:
+        raise Unavailable("\n".join([NO_HTTPS, "", *reasons]).strip())
+    complain(f"Warning: {reasons[0]}")
+    return Way(given.url, authorities)
+
+
+def _authorities(api: Api) -> str:
+    """Those that the cluster issues with, and those of ``-ca-file``, unless an earlier grant has written that file: it may have a retired
+    one. Only certificates, because the text goes into a script."""
+    answer = api.ask("GET", "/v1/connect/ca/roots", "reading the authority", accepted=(OK, NOT_FOUND, NOT_SERVED))
+    texts = [each["RootCert"] for each in json.loads(answer.body)["Roots"]] if answer.status == OK else []
+    if api.settings.ca_file and not (texts and f"/{FOLDER}/authority-" in api.settings.ca_file):
+        texts.append(text_of(f"@{api.settings.ca_file}", "ca-file"))
+    return "".join(f"{each}\n" for each in dict.fromkeys(_CERTIFICATE.findall("".join(texts))))
+
+
+def _candidates(api: Api, own: Object) -> Iterator[str]:
+    """The address that this command uses, this agent's HTTPS port, and the usual port of the servers."""
+    configuration, used = own["DebugConfig"], api.settings.agent
+    advertised = configuration.get("AdvertiseAddrLAN", "")
+    if used.is_tls and not _is_loopback(used.host):
+        yield used.url
+    for address in configuration.get("HTTPSAddrs") or ():
+        if address.startswith("tcp://"):
+            listener = Agent(address.removeprefix("tcp://"), is_tls_asked_for=True)
+            if ip_address(listener.host).is_unspecified or listener.host == advertised:
+                yield _url(advertised, listener.port)
+            elif not _is_loopback(listener.host):
+                yield listener.url
+    for member in api.get("/v1/agent/members", "listing the servers", list):
+        if member["Tags"].get("role") == "consul" and member["Status"] == 1:
+            yield _url(member["Addr"], HTTPS_PORT)
+
+
+def _probed(way: Way, server_names: Sequence[str]) -> Way:
+    """Sends no token. Returns the way with the first name that the certificate has, and with the console. Raises ``Unavailable``."""
+    failures = []
+    with tempfile.NamedTemporaryFile("w", delete=False) as file:
+        file.write(way.authorities)
+    try:
+        for name in dict.fromkeys(server_names):
+            api = Api(Namespace(http_addr=way.url, ca_file=way.authorities and file.name, tls_server_name=name), {})
+            try:
+                api.ask("GET", "/ui/", "trying HTTPS", timeout_s=PROBE_S)
+            except Refused:
+                return way._replace(server_name=name, console="none at /ui/: start that agent with -ui")
+            except Unavailable as error:
+                failures.append(error)
+                if type(error.__cause__).__module__ != "ssl":
+                    break
+            else:
+                return way._replace(server_name=name, console=f"{way.url}/ui/")
+    finally:
+        os.unlink(file.name)
+    raise Unavailable(str(failures[0]).partition("; ")[0])
+
+
+def _script(name: str, way: Way, secret: str, undo: str) -> str:
+    """For any POSIX shell. Programs take the authority only from a file, so the script writes one. It unsets the variables that would
+    override its own."""
+    lines = [
+        f"# Access to a rostra cluster for {name}. This file is a secret. Load it with: . FILE",
+        f"# Console: {way.console}",
+        f"# To undo: {undo}",
+        "unset CONSUL_HTTP_TOKEN_FILE CONSUL_HTTP_SSL CONSUL_HTTP_SSL_VERIFY CONSUL_CACERT CONSUL_CAPATH CONSUL_TLS_SERVER_NAME",
+        f"export CONSUL_HTTP_ADDR={shlex.quote(way.url)}",
+        f"export CONSUL_HTTP_TOKEN={shlex.quote(secret)}",
+    ]
+    if way.server_name:
+        lines.append(f"export CONSUL_TLS_SERVER_NAME={shlex.quote(way.server_name)}")
+    if way.authorities:
+        lines += [
+            f'export CONSUL_CACERT="$HOME/{FOLDER}/authority-{hashlib.sha256(way.authorities.encode()).hexdigest()[:16]}.pem"',
+            f'mkdir -p "$HOME/{FOLDER}" && cat > "$CONSUL_CACERT.$$" <<\'END\' && mv -f "$CONSUL_CACERT.$$" "$CONSUL_CACERT"',
+            f"{way.authorities}END",
+        ]
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _url(host: str, port: int) -> str:
+    return f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"

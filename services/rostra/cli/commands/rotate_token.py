@@ -1,0 +1,174 @@
+"""``rostra rotate token``: replaces a management token, and the secret in its file.
+
+The file always has a token that works. A comment in it says which step is next, so the same command finishes after a crash:
+
+1. the file gets the new secret as a comment; 2. the token is created; 3. the file gets it as its token, and the old accessor ID as a
+comment; 4. the old token is deleted; 5. the comment goes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+import shlex
+import uuid
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+from rostra.cli import exits
+from rostra.cli.access_objects import TOKENS, AccessObjects, Object
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import FORBIDDEN, Api, Refused
+from rostra.cli.output import complain, print_line
+from rostra.common.durable import replace_file
+from rostra.common.locks import Taken, lock_file
+from rostra.errors import BadRequest, Conflict
+
+MANAGEMENT_POLICY: Final = "00000000-0000-0000-0000-000000000001"
+CONFIGURED: Final = "Master Token"
+"""The description of a token that the leader has made from its configuration."""
+DEFAULT_FILE: Final = "admin.env"
+TOKEN: Final = "export CONSUL_HTTP_TOKEN="  # noqa: S105 (the beginning of a line)
+TO_CREATE: Final = "# rostra rotate token has yet to create this secret: "
+TO_DELETE: Final = "# rostra rotate token has yet to delete the token with this accessor ID: "
+KEPT: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Roles", "ServiceIdentities", "NodeIdentities",
+               "TemplatedPolicies")  # fmt: skip
+"""The fields that the new token takes from the old one."""
+
+
+def run(arguments: Sequence[str]) -> int:
+    parser = Parser(
+        "rotate token",
+        """
+        Replaces the management token in use by a new one with the same rights, and writes its secret into the file. Load the file again
+        afterwards, and replace its copies.
+
+            . admin.env && rostra rotate token && . admin.env
+
+        The file has a working token at every moment. If the command is interrupted, run it again.
+        """,
+    )
+    add_http_flags(parser)
+    parser.value("file", f"The file with the token; it is made if it is not there. By default, {DEFAULT_FILE}.", metavar="path")
+    parser.switch("keep-old", "Do not delete the old token, because programs still use it.")
+    options = parser.parse(arguments)
+    path = Path(options.file or DEFAULT_FILE)
+    if not options.file and not path.exists():
+        raise BadRequest(f"There is no {DEFAULT_FILE} in this folder: name the file for the new token with -file", field="file")
+    if path.exists() and not path.is_file():
+        raise BadRequest(f"-file {path}: this is not a file, so it cannot keep the new token", field="file")
+    with _alone(path.resolve()):
+        file = _TokenFile(path)
+        if not file.value(TO_DELETE):
+            _create(options, file)
+        _delete(options, file)
+    print_line(f"Done. Load the new token: . {shlex.quote(str(path.absolute()))}")
+    return exits.OK
+
+
+def _create(options: Namespace, file: _TokenFile) -> None:
+    secret = file.value(TO_CREATE)
+    new = _token_of(_with(options, secret)) if secret else None
+    old = _token_of(_with(options, file.value(TOKEN))) if new else _present(options, file)
+    if new is None:
+        assert old is not None
+        secret = secret or str(uuid.uuid4())
+        file.write(old["SecretID"], TO_CREATE + secret)
+        print_line(f"Stored the new secret in {file.path}")
+        wish = {"SecretID": secret, **{field: old[field] for field in KEPT if old.get(field) and old[field] != CONFIGURED}}
+        new = AccessObjects(_with(options, old["SecretID"]), TOKENS).create(wish)
+    print_line(f"Created the token {new['AccessorID']}")
+    file.write(secret, TO_DELETE + old["AccessorID"] if old else "")
+
+
+def _present(options: Namespace, file: _TokenFile) -> Object:
+    """The token to replace. The shell may still have one that an earlier run has deleted: then it is the file's."""
+    in_use = _token_of(Api(options))
+    of_file = _token_of(_with(options, file.value(TOKEN)))
+    if file.value(TOKEN) and of_file is None:  # it may be the only copy of another cluster's token
+        raise BadRequest(f"This cluster does not know the token in {file.path}: check the address, or name another file", field="file")
+    if in_use and of_file and in_use["AccessorID"] != of_file["AccessorID"]:
+        raise BadRequest(f"The token in use is not the one in {file.path}: load that file, or name another with -file", field="file")
+    token = in_use or of_file
+    if token is None:
+        raise BadRequest("Give a management token that this cluster knows: -token or CONSUL_HTTP_TOKEN", field="token")
+    if all(link["ID"] != MANAGEMENT_POLICY for link in token.get("Policies") or ()):
+        raise BadRequest(f"The token {token['AccessorID']} is no management token: it lacks the policy global-management")
+    return token
+
+
+def _delete(options: Namespace, file: _TokenFile) -> None:
+    secret, old = file.value(TOKEN), file.value(TO_DELETE)
+    if old and options.keep_old:
+        print_line(f"The old token still works. When no program uses it, run: rostra acl token delete -id {old}")
+    elif old:
+        tokens = AccessObjects(_with(options, secret), TOKENS)
+        found = next((each for each in tokens.all({"policy": MANAGEMENT_POLICY}) if each["AccessorID"] == old), None)
+        if found is not None:
+            tokens.delete(old)
+        print_line(f"Deleted the old token {old}")
+        if found is not None and found.get("Description") == CONFIGURED:
+            complain("If a server's configuration has the old secret as acl.tokens.initial_management, the leader creates that token "
+                     "again: remove the setting, restart the server, and delete the token")  # fmt: skip
+    file.write(secret, "")
+
+
+def _with(options: Namespace, secret: str) -> Api:
+    """The same agent, asked with this token and no other."""
+    environ = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_HTTP_TOKEN")}
+    return Api(Namespace(**{**vars(options), "token": secret, "token_file": ""}), environ)
+
+
+def _token_of(api: Api) -> Object | None:
+    """None if there is no token, or the cluster does not know it. Raises if that is not certain."""
+    if not api.has_token:
+        return None
+    try:
+        token: Object = json.loads(api.ask("GET", "/v1/acl/token/self", "reading the token").body)
+    except Refused as refused:
+        if refused.code == FORBIDDEN and "not found" in refused.reason:
+            return None
+        raise
+    return token
+
+
+@contextlib.contextmanager
+def _alone(path: Path) -> Iterator[None]:
+    """The lock is a file of its own, because the token's file is replaced."""
+    try:
+        descriptor = lock_file(path.with_name(f".{path.name}.lock"))
+    except Taken as taken:
+        raise Conflict(f"The token in {path} is being replaced by {taken}: wait for it") from None
+    try:
+        yield
+    finally:
+        os.close(descriptor)
+
+
+class _TokenFile:
+    """A file for a shell. Its other lines stay as they are."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._lines = path.read_text(errors="surrogateescape").splitlines() if path.exists() else []
+        if any(line.strip() for line in self._lines) and not self.value(TOKEN):
+            raise BadRequest(f"-file {path}: it has no line {TOKEN}SECRET", field="file")
+
+    def value(self, beginning: str) -> str:
+        """The secret or ID in the last line with this beginning; empty if there is none."""
+        found = (re.fullmatch(rf"""{re.escape(beginning)}(["']?)([!#-&(-~]+)\1\s*""", line) for line in reversed(self._lines))
+        return next((each[2] for each in found if each), "")
+
+    def write(self, secret: str, comment: str) -> None:
+        """The content is on disk when this returns. The file keeps its owner, who may be the agent's user."""
+        others = [line for line in self._lines if not line.startswith((TOKEN, TO_CREATE, TO_DELETE))]
+        self._lines = [*others, TOKEN + shlex.quote(secret), *([comment] if comment else [])]
+        target = self.path.resolve()
+        before = target.stat() if target.exists() else None
+        replace_file(target, "".join(f"{line}\n" for line in self._lines).encode(errors="surrogateescape"))
+        if before is not None and os.geteuid() == 0:
+            os.chown(target, before.st_uid, before.st_gid)
