@@ -1,6 +1,6 @@
 """A real Prometheus, set up by the guide, scrapes real agents: the queries of the dashboard and of the rules fit their metrics.
 
-One node runs as six processes with access control and HTTPS. Another one, in a job of its own, keeps its log on etcd.
+One node runs as six processes with -init and HTTPS. Another one, in a job of its own, keeps its log on etcd.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.support.waiting import eventually
 
 from .shipped import ALERTS, DASHBOARD, RULES, first_block
 
-pytestmark = [pytest.mark.process, pytest.mark.interop("prometheus", "etcd", "etcdctl")]
+pytestmark = [pytest.mark.process, pytest.mark.interop("prometheus", "etcd", "etcdctl", "curl")]
 
 TOKEN = "5d1b7f0e-6a52-4c0b-9d55-0f6f3c2a7e11"
 JOB, ON_ETCD = "rostra-dc1", "rostra-etcd"
@@ -58,12 +58,11 @@ class Scraped:
 
 
 def secure_node(folder: Path, port: int) -> Deployment:
-    """Has the guide's settings. The certificates are in ``folder``."""
-    for words in (("ca", "create"), ("cert", "create", "-client")):
-        subprocess.run([Path(sys.executable).with_name("rostra"), "tls", *words], cwd=folder, capture_output=True, check=True)
-    https = first_block("hcl").replace("10.0.0.1", HOST).replace("8501", str(port)).replace('"dc1-', f'"{folder}/dc1-')
-    acl = f'acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{TOKEN}" agent = "{TOKEN}" dns = "{TOKEN}" }} }}'
-    return six_processes(folder / "six", f"-hcl={https}", f"-hcl={acl}", f"-backup-to={folder}/backups", token=TOKEN)
+    """Begins a secure cluster, with the guide's settings."""
+    https = first_block("hcl").replace("0.0.0.0", HOST).replace("8501", str(port))
+    acl = f'acl {{ tokens {{ initial_management = "{TOKEN}" }} }}'
+    shared = ("-server", "-init", f"-admission-port={free_port(HOST)}", f"-hcl={https}", f"-hcl={acl}", f"-backup-to={folder}/backups")
+    return six_processes(folder / "six", *shared, token=TOKEN)
 
 
 def configuration(port: int, on_etcd: Deployment) -> str:
@@ -86,7 +85,7 @@ def scraped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scraped]:
             stack.callback(each.stop)
             each.start()
         path = os.pathsep.join([str(Path(sys.executable).parent), os.defpath])
-        environment = {"PATH": path, "CONSUL_HTTP_ADDR": node.http_address, "CONSUL_HTTP_TOKEN": TOKEN}
+        environment = {"PATH": path, "CONSUL_HTTP_ADDR": f"http://{node.http_address}", "CONSUL_HTTP_TOKEN": TOKEN}
         subprocess.run(["bash", "-eo", "pipefail", "-c", first_block("sh")], cwd=folder, env=environment, capture_output=True, check=True)
         shutil.copy(ALERTS, folder)
         (folder / "prometheus.yml").write_text(configuration(port, on_etcd))

@@ -198,9 +198,10 @@ def six_processes(folder: Path, *shared: str, node: str = "split", token: str = 
     def upstreams(*roles: str) -> list[str]:
         return [f"-{role}=unix:{data}/{role}.sock" for role in roles]
 
+    begins = [] if "-init" in shared else ["-bootstrap"]
     flags = {
-        "gossip": ["-server", "-bootstrap", f"-node={node}", f"-bind={HOST}", *ports.flags("serf_lan", "serf_wan", "server")],
-        "consensus": ["-bootstrap", f"-bind={HOST}", *FAST, *ports.flags("server"), *upstreams("gossip")],
+        "gossip": ["-server", *begins, f"-node={node}", f"-bind={HOST}", *ports.flags("serf_lan", "serf_wan", "server")],
+        "consensus": [*begins, f"-bind={HOST}", *FAST, *ports.flags("server"), *upstreams("gossip")],
         "catalog": upstreams("gossip", "consensus"),
         "local": [*ports.flags("server"), *upstreams("gossip", "catalog")],
         "dns": [*ports.flags("dns"), *upstreams("gossip", "catalog")],
