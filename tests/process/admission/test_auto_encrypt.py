@@ -14,6 +14,8 @@ from tests.support.waiting import eventually
 
 from .machines import SOON_S, site_in
 
+ROOTS = "/v1/connect/ca/roots?pem=true"
+
 
 def test_a_client_gets_its_certificate_with_its_token_and_every_server_accepts_it(tmp_path: Path) -> None:
     pki, token, https = Pki(tmp_path / "pki"), str(uuid.uuid4()), free_port()
@@ -43,8 +45,14 @@ def test_a_client_gets_its_certificate_with_its_token_and_every_server_accepts_i
         two = site.machine("two").start(*of_servers, f"-retry-join={one.host}").serves()
         eventually(lambda: client.voters() == {"one", "two"}, SOON_S)
         eventually(lambda: (two.data / "admission" / "client-authorities.pem").read_text().count("BEGIN") == 2, SOON_S)
+        eventually(lambda: client.api.get(ROOTS).text.count("BEGIN") == 2, SOON_S)
+        fetched = ssl.create_default_context(cadata=client.api.get(ROOTS).text)
+        assert two.api.get(ROOTS).text.count("BEGIN") == 2
         one.cli("leave")
         one.processes[0].wait(SOON_S)
         client.serves()
         authority = (two.data / "admission" / "authority.pem").read_text()
         eventually(lambda: (client.data / "admission" / "authority.pem").read_text() == authority, SOON_S)
+        eventually(lambda: client.api.get(ROOTS).text.startswith(authority), SOON_S)
+        with httpx.Client(verify=fetched, trust_env=False) as secure:
+            assert secure.get(url, extensions={"sni_hostname": "web.example"}).is_success

@@ -69,7 +69,7 @@ class Renewal:
         """Whether ``node.json`` has the present servers."""
         self._issued_by = self._keys.authority_name()
         self._trusted = {self._issued_by}
-        """With ``auto_encrypt``, the authorities that this server has stored since its start."""
+        """With ``auto_encrypt``, the authorities that this node has stored since its start."""
         self._failures = Failures("the certificates of this node cannot be renewed")
         self._members: set[str] = set()
         is_admitted = settings.admission.is_on
@@ -156,8 +156,8 @@ class Renewal:
                 await self._keep_files(self._reporter)
             elif self._own.settings.renews_itself and self._is_due():
                 await self._renew()
-            if self._own.settings.client_authorities:
-                await self._trust_other_servers()
+            if self._reporter is None:
+                await self._store_authorities()
         except (RostraError, OSError) as error:
             self._is_stored = False
             RENEWALS.labels("failed").inc()
@@ -203,9 +203,10 @@ class Renewal:
         note_renewal(self._own)
 
     async def _ask_any(self, request: Request) -> Answer:
+        """Asks its last issuer first, because programs trust that one for certain."""
         issuers = self._issuers()
         failure = Unavailable("gossip shows no living server that issues certificates")
-        for issuer in random.sample(issuers, len(issuers)):
+        for issuer in sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by):
             try:
                 return await self._ask(issuer, request)
             except Unavailable as error:
@@ -218,8 +219,8 @@ class Renewal:
         context.check_hostname = self._own.settings.verify_server_hostname
         return await ask(issuer.address, context, self._names.server, request)
 
-    async def _trust_other_servers(self) -> None:
-        """Stores the authorities of the other servers, so that this one accepts their clients."""
+    async def _store_authorities(self) -> None:
+        """Stores the authorities of all servers. A server then accepts their clients. A client only shows them to programs."""
         failure, file = None, self._keys.folder.client_authorities
         for issuer in self._issuers():
             if issuer.authority in self._trusted:
@@ -229,7 +230,7 @@ class Renewal:
             except (Unavailable, ValueError) as error:
                 failure = Unavailable(f"the authority of another server is unknown: {error}")
                 continue
-            if authority not in (known := file.read_bytes()):
+            if authority not in (known := file.read_bytes() if file.exists() else b""):
                 await asyncio.to_thread(replace_file, file, known + authority)
             self._trusted.add(issuer.authority)
             self._follow_files()

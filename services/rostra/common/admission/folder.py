@@ -56,7 +56,7 @@ class AdmissionFolder:
         self.secrets = self.path / "secrets.json"
         """Only on servers: the ``Heritage``. If it exists, the files of the authority follow from it."""
         self.client_authorities = self.path / "client-authorities.pem"
-        """Only on servers with ``auto_encrypt``: the authorities of all servers."""
+        """Only with ``auto_encrypt``: the authorities of all servers."""
         self.admin_env = self.data / "admin.env"
 
     def read_papers(self) -> Papers | None:
