@@ -53,7 +53,7 @@ def test_one_file_gives_a_person_access_until_it_is_undone(tmp_path: Path) -> No
         reader = f"-token={re.findall('TOKEN=(.*)', (tmp_path / 'work' / 'alice.env').read_text())[0]}"
         assert "may not see" not in server.run("status", reader).stdout
         for line in ("keyring {} -list", "kv get {} serves", "acl token list {}", "snapshot save {} file", "leave {}"):
-            assert "403" in server.run(*line.format(reader).split()).stderr, line
+            assert "denied" in server.run(*line.format(reader).split()).stderr, line
         server.cli(*re.findall("To undo: +rostra (.*)", granted)[0].split())
         assert "ACL not found" in on_laptop(site, "alice.env", "rostra members").stderr
 
@@ -61,6 +61,11 @@ def test_one_file_gives_a_person_access_until_it_is_undone(tmp_path: Path) -> No
         alias = f"127.0.{int(server.host.split('.')[2]) * 256 + int(server.host.split('.')[3])}"
         assert "UTC" in server.cli("grant", "bob", "-admin", "-ttl=1h", f"-addr={alias}:{https}")
         assert on_laptop(site, "bob.env", "rostra kv put a b").returncode == 0
+
+        first = server.api.get("/v1/connect/ca/roots").json()["ActiveRootID"]
+        server.cli("rotate", "authority")
+        eventually(lambda: [each["ID"] == first for each in server.api.get("/v1/connect/ca/roots").json()["Roots"]] == [False], SOON_S)
+        assert on_laptop(site, "bob.env", "rostra kv get a").stdout == "b\n"
 
         old = site.token
         server.cli("rotate", "token", f"-file={server.data}/admin.env")
