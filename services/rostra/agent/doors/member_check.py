@@ -116,7 +116,7 @@ class MemberCheck:
             """Writes instead of yielding, so that the call also ends while its caller does not read."""
             await serve(write_all, request, context)
             return
-            yield  # the door takes a stream for a generator
+            yield  # type: ignore[unreachable] # the door takes a stream for a generator
 
         return with_behaviour(handler, unary, stream)
 
