@@ -66,6 +66,7 @@ DESCRIPTIONS: Final = {
     "acquire": "Session ID: lock the key for this session.",
     "seal": "Seal the file, if the cluster seals its backups.",
     "progress": "Answer with lines of JSON while the work goes on. The last line has Restored or Error.",
+    "revive-tokens": "In a cluster that admits its nodes: bring back the ordinary tokens that were deleted after the backup.",
     "format": "Snapshot: consul, or rostra (the default without a User-Agent). Metrics: prometheus. Health: text.",
     "release": "Session ID: give the lock of this session back.",
 }

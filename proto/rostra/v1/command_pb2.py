@@ -20,7 +20,7 @@ from rostra.v1 import queries_pb2 as rostra_dot_v1_dot_queries__pb2
 from rostra.v1 import sessions_pb2 as rostra_dot_v1_dot_sessions__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/command.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x17rostra/v1/queries.proto\x1a\x18rostra/v1/sessions.proto\"\xc0\x07\n\x07\x43ommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12!\n\x06\x61uthor\x18\x02 \x01(\x0b\x32\x11.rostra.v1.Author\x12+\n\x08register\x18\n \x01(\x0b\x32\x17.rostra.v1.RegistrationH\x00\x12/\n\nderegister\x18\x0b \x01(\x0b\x32\x19.rostra.v1.DeregistrationH\x00\x12(\n\x05group\x18\x0c \x01(\x0b\x32\x17.rostra.v1.CommandGroupH\x00\x12/\n\tautopilot\x18\r \x01(\x0b\x32\x1a.rostra.v1.AutopilotChangeH\x00\x12)\n\x07restore\x18\x0e \x01(\x0b\x32\x16.rostra.v1.RestorePartH\x00\x12\x31\n\ncoordinate\x18\x0f \x01(\x0b\x32\x1b.rostra.v1.CoordinateUpdateH\x00\x12&\n\x03key\x18\x10 \x01(\x0b\x32\x17.rostra.v1.KeyOperationH\x00\x12-\n\x0btransaction\x18\x11 \x01(\x0b\x32\x16.rostra.v1.TransactionH\x00\x12,\n\x0e\x63reate_session\x18\x12 \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12\x34\n\x0f\x64\x65stroy_session\x18\x13 \x01(\x0b\x32\x19.rostra.v1.DestroySessionH\x00\x12*\n\nset_access\x18\x14 \x01(\x0b\x32\x14.rostra.v1.SetAccessH\x00\x12\x30\n\rremove_access\x18\x15 \x01(\x0b\x32\x17.rostra.v1.RemoveAccessH\x00\x12.\n\x0c\x62\x65gin_access\x18\x16 \x01(\x0b\x32\x16.rostra.v1.BeginAccessH\x00\x12\x30\n\rexpire_tokens\x18\x17 \x01(\x0b\x32\x17.rostra.v1.ExpireTokensH\x00\x12(\n\tset_query\x18\x18 \x01(\x0b\x32\x13.rostra.v1.SetQueryH\x00\x12.\n\x0cremove_query\x18\x19 \x01(\x0b\x32\x16.rostra.v1.RemoveQueryH\x00\x12*\n\nadmit_node\x18\x1a \x01(\x0b\x32\x14.rostra.v1.AdmitNodeH\x00\x12,\n\x0bnote_member\x18\x1b \x01(\x0b\x32\x15.rostra.v1.NoteMemberH\x00\x12\x30\n\x0bset_secrets\x18\x1c \x01(\x0b\x32\x19.rostra.v1.ClusterSecretsH\x00\x42\x06\n\x04kind\"l\n\x06\x41uthor\x12#\n\x04kind\x18\x01 \x01(\x0e\x32\x15.rostra.v1.AuthorKind\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x02 \x01(\t\x12(\n\x07ordered\x18\x03 \x01(\x0b\x32\x17.rostra.v1.EarlierCheck\"=\n\x0c\x45\x61rlierCheck\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x63heck_id\x18\x03 \x01(\t\"4\n\x0c\x43ommandGroup\x12$\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x12.rostra.v1.Command\"\xad\x01\n\x0bRestorePart\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0e\n\x06\x66rames\x18\x03 \x01(\x0c\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x17\n\x0fhas_coordinates\x18\x05 \x01(\x08\x12\x15\n\rneeds_level_3\x18\x06 \x01(\x08\x12\x15\n\rkeeps_indexes\x18\x07 \x01(\x08\x12\x15\n\rlock_delay_ns\x18\x08 \x01(\x03\"\x1c\n\x0e\x44\x65stroySession\x12\n\n\x02id\x18\x01 \x01(\t\"C\n\x08SetQuery\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.rostra.v1.PreparedQuery\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"\x19\n\x0bRemoveQuery\x12\n\n\x02id\x18\x01 \x01(\t\"A\n\tSetAccess\x12$\n\x06record\x18\x01 \x01(\x0b\x32\x14.rostra.v1.AclRecord\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"<\n\x0cRemoveAccess\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"Z\n\x0b\x42\x65ginAccess\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x12\n\nconfigured\x18\x02 \x01(\x08\x12\x13\n\x0breset_index\x18\x03 \x01(\x04\"\x0e\n\x0c\x45xpireTokens\"o\n\tAdmitNode\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x15\n\rinvitation_id\x18\x02 \x01(\t\x12\x16\n\x0ereplaced_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64\x61te_ns\x18\x07 \x01(\x03\"e\n\nNoteMember\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12,\n\nmembership\x18\x03 \x01(\x0b\x32\x18.rostra.v1.AclMembership\"\xef\x01\n\x0e\x43lusterSecrets\x12\x11\n\tauthority\x18\x01 \x01(\t\x12\x15\n\rauthority_key\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x0e\n\x06\x64omain\x18\x04 \x01(\t\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x1a\n\x12\x66ormer_authorities\x18\x06 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x07 \x03(\t\x12\x15\n\rtrusts_former\x18\x08 \x01(\x08\x12\x17\n\x0fnext_gossip_key\x18\t \x01(\x0c\x12\x0f\n\x07seal_to\x18\n \x01(\t\x12\x11\n\tancestors\x18\x0b \x03(\t\"y\n\rAccessSecrets\x12*\n\x07secrets\x18\x01 \x01(\x0b\x32\x19.rostra.v1.ClusterSecrets\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\x12\x10\n\x08since_ns\x18\x04 \x01(\x03\"R\n\x0f\x41\x63\x63\x65ssBootstrap\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\"x\n\rCommandResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x31\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.TransactionResult\"\xb0\x07\n\nStateFrame\x12,\n\x08preamble\x18\x01 \x01(\x0b\x32\x18.rostra.v1.StatePreambleH\x00\x12\x1f\n\x04node\x18\x02 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12+\n\x07service\x18\x03 \x01(\x0b\x32\x18.rostra.v1.ServiceRecordH\x00\x12!\n\x05\x63heck\x18\x04 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12,\n\x0btopic_index\x18\x05 \x01(\x0b\x32\x15.rostra.v1.TopicIndexH\x00\x12-\n\x06result\x18\x06 \x01(\x0b\x32\x1b.rostra.v1.RememberedResultH\x00\x12*\n\x07trailer\x18\x07 \x01(\x0b\x32\x17.rostra.v1.StateTrailerH\x00\x12\x36\n\tautopilot\x18\x08 \x01(\x0b\x32!.rostra.v1.AutopilotConfigurationH\x00\x12*\n\x06staged\x18\t \x01(\x0b\x32\x18.rostra.v1.StagedRestoreH\x00\x12\"\n\x03key\x18\n \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\x0b \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12*\n\nlock_delay\x18\x0c \x01(\x0b\x32\x14.rostra.v1.LockDelayH\x00\x12.\n\x0ckey_deletion\x18\r \x01(\x0b\x32\x16.rostra.v1.KeyDeletionH\x00\x12&\n\x06policy\x18\x0e \x01(\x0b\x32\x14.rostra.v1.AclPolicyH\x00\x12\"\n\x04role\x18\x0f \x01(\x0b\x32\x12.rostra.v1.AclRoleH\x00\x12/\n\x0b\x61uth_method\x18\x10 \x01(\x0b\x32\x18.rostra.v1.AclAuthMethodH\x00\x12\x31\n\x0c\x62inding_rule\x18\x11 \x01(\x0b\x32\x19.rostra.v1.AclBindingRuleH\x00\x12$\n\x05token\x18\x12 \x01(\x0b\x32\x13.rostra.v1.AclTokenH\x00\x12\x36\n\x10\x61\x63\x63\x65ss_bootstrap\x18\x13 \x01(\x0b\x32\x1a.rostra.v1.AccessBootstrapH\x00\x12)\n\x05query\x18\x14 \x01(\x0b\x32\x18.rostra.v1.PreparedQueryH\x00\x12+\n\x07secrets\x18\x15 \x01(\x0b\x32\x18.rostra.v1.AccessSecretsH\x00\x42\t\n\x07\x63ontent\"*\n\tLockDelay\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08until_ns\x18\x02 \x01(\x03\">\n\x0bKeyDeletion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x13\n\x0bwith_prefix\x18\x02 \x01(\x08\x12\r\n\x05index\x18\x03 \x01(\x04\"\xae\x01\n\rStatePreamble\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\x12\x17\n\x0f\x66orgotten_floor\x18\x05 \x01(\x04\x12\x18\n\x10keys_restored_at\x18\x06 \x01(\x04\x12\x14\n\x0c\x64\x61te_lead_ns\x18\n \x01(\x12\"B\n\rServiceRecord\x12\x0c\n\x04node\x18\x01 \x01(\t\x12#\n\x07service\x18\x02 \x01(\x0b\x32\x12.rostra.v1.Service\"7\n\nTopicIndex\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\"a\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12(\n\x06result\x18\x02 \x01(\x0b\x32\x18.rostra.v1.CommandResult\x12\x0f\n\x07subject\x18\x03 \x01(\x0c\"^\n\rStagedRestore\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x13\n\x0bnext_number\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\"\x1e\n\x0cStateTrailer\x12\x0e\n\x06\x66rames\x18\x01 \x01(\x04\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17rostra/v1/command.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x17rostra/v1/catalog.proto\x1a\x16rostra/v1/common.proto\x1a\x14rostra/v1/keys.proto\x1a\x17rostra/v1/queries.proto\x1a\x18rostra/v1/sessions.proto\"\xc0\x07\n\x07\x43ommand\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12!\n\x06\x61uthor\x18\x02 \x01(\x0b\x32\x11.rostra.v1.Author\x12+\n\x08register\x18\n \x01(\x0b\x32\x17.rostra.v1.RegistrationH\x00\x12/\n\nderegister\x18\x0b \x01(\x0b\x32\x19.rostra.v1.DeregistrationH\x00\x12(\n\x05group\x18\x0c \x01(\x0b\x32\x17.rostra.v1.CommandGroupH\x00\x12/\n\tautopilot\x18\r \x01(\x0b\x32\x1a.rostra.v1.AutopilotChangeH\x00\x12)\n\x07restore\x18\x0e \x01(\x0b\x32\x16.rostra.v1.RestorePartH\x00\x12\x31\n\ncoordinate\x18\x0f \x01(\x0b\x32\x1b.rostra.v1.CoordinateUpdateH\x00\x12&\n\x03key\x18\x10 \x01(\x0b\x32\x17.rostra.v1.KeyOperationH\x00\x12-\n\x0btransaction\x18\x11 \x01(\x0b\x32\x16.rostra.v1.TransactionH\x00\x12,\n\x0e\x63reate_session\x18\x12 \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12\x34\n\x0f\x64\x65stroy_session\x18\x13 \x01(\x0b\x32\x19.rostra.v1.DestroySessionH\x00\x12*\n\nset_access\x18\x14 \x01(\x0b\x32\x14.rostra.v1.SetAccessH\x00\x12\x30\n\rremove_access\x18\x15 \x01(\x0b\x32\x17.rostra.v1.RemoveAccessH\x00\x12.\n\x0c\x62\x65gin_access\x18\x16 \x01(\x0b\x32\x16.rostra.v1.BeginAccessH\x00\x12\x30\n\rexpire_tokens\x18\x17 \x01(\x0b\x32\x17.rostra.v1.ExpireTokensH\x00\x12(\n\tset_query\x18\x18 \x01(\x0b\x32\x13.rostra.v1.SetQueryH\x00\x12.\n\x0cremove_query\x18\x19 \x01(\x0b\x32\x16.rostra.v1.RemoveQueryH\x00\x12*\n\nadmit_node\x18\x1a \x01(\x0b\x32\x14.rostra.v1.AdmitNodeH\x00\x12,\n\x0bnote_member\x18\x1b \x01(\x0b\x32\x15.rostra.v1.NoteMemberH\x00\x12\x30\n\x0bset_secrets\x18\x1c \x01(\x0b\x32\x19.rostra.v1.ClusterSecretsH\x00\x42\x06\n\x04kind\"l\n\x06\x41uthor\x12#\n\x04kind\x18\x01 \x01(\x0e\x32\x15.rostra.v1.AuthorKind\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x02 \x01(\t\x12(\n\x07ordered\x18\x03 \x01(\x0b\x32\x17.rostra.v1.EarlierCheck\"=\n\x0c\x45\x61rlierCheck\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\t\x12\x10\n\x08\x63heck_id\x18\x03 \x01(\t\"4\n\x0c\x43ommandGroup\x12$\n\x08\x63ommands\x18\x01 \x03(\x0b\x32\x12.rostra.v1.Command\"\xec\x01\n\x0bRestorePart\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x0e\n\x06number\x18\x02 \x01(\r\x12\x0e\n\x06\x66rames\x18\x03 \x01(\x0c\x12\x0c\n\x04last\x18\x04 \x01(\x08\x12\x17\n\x0fhas_coordinates\x18\x05 \x01(\x08\x12\x15\n\rneeds_level_3\x18\x06 \x01(\x08\x12\x15\n\rkeeps_indexes\x18\x07 \x01(\x08\x12\x15\n\rlock_delay_ns\x18\x08 \x01(\x03\x12\x15\n\rneeds_level_4\x18\t \x01(\x08\x12&\n\x05terms\x18\n \x01(\x0b\x32\x17.rostra.v1.RestoreTerms\"\x82\x01\n\x0cRestoreTerms\x12\x13\n\x0bown_cluster\x18\x01 \x01(\t\x12\x0f\n\x07\x63luster\x18\x02 \x01(\t\x12\x11\n\tancestors\x18\x03 \x03(\t\x12\x11\n\tauthority\x18\x04 \x01(\t\x12\x0e\n\x06\x63\x61ller\x18\x05 \x01(\t\x12\x16\n\x0erevives_tokens\x18\x06 \x01(\x08\"\x1c\n\x0e\x44\x65stroySession\x12\n\n\x02id\x18\x01 \x01(\t\"C\n\x08SetQuery\x12\'\n\x05query\x18\x01 \x01(\x0b\x32\x18.rostra.v1.PreparedQuery\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"\x19\n\x0bRemoveQuery\x12\n\n\x02id\x18\x01 \x01(\t\"A\n\tSetAccess\x12$\n\x06record\x18\x01 \x01(\x0b\x32\x14.rostra.v1.AclRecord\x12\x0e\n\x06\x63reate\x18\x02 \x01(\x08\"<\n\x0cRemoveAccess\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"Z\n\x0b\x42\x65ginAccess\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x12\n\nconfigured\x18\x02 \x01(\x08\x12\x13\n\x0breset_index\x18\x03 \x01(\x04\"\x0e\n\x0c\x45xpireTokens\"o\n\tAdmitNode\x12\"\n\x05token\x18\x01 \x01(\x0b\x32\x13.rostra.v1.AclToken\x12\x15\n\rinvitation_id\x18\x02 \x01(\t\x12\x16\n\x0ereplaced_index\x18\x03 \x01(\x04\x12\x0f\n\x07\x64\x61te_ns\x18\x07 \x01(\x03\"e\n\nNoteMember\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12,\n\nmembership\x18\x03 \x01(\x0b\x32\x18.rostra.v1.AclMembership\"\xef\x01\n\x0e\x43lusterSecrets\x12\x11\n\tauthority\x18\x01 \x01(\t\x12\x15\n\rauthority_key\x18\x02 \x01(\t\x12\x13\n\x0bgossip_keys\x18\x03 \x03(\x0c\x12\x0e\n\x06\x64omain\x18\x04 \x01(\t\x12\r\n\x05\x65poch\x18\x05 \x01(\x04\x12\x1a\n\x12\x66ormer_authorities\x18\x06 \x03(\t\x12\x0f\n\x07\x62ridges\x18\x07 \x03(\t\x12\x15\n\rtrusts_former\x18\x08 \x01(\x08\x12\x17\n\x0fnext_gossip_key\x18\t \x01(\x0c\x12\x0f\n\x07seal_to\x18\n \x01(\t\x12\x11\n\tancestors\x18\x0b \x03(\t\"y\n\rAccessSecrets\x12*\n\x07secrets\x18\x01 \x01(\x0b\x32\x19.rostra.v1.ClusterSecrets\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\x12\x10\n\x08since_ns\x18\x04 \x01(\x03\"R\n\x0f\x41\x63\x63\x65ssBootstrap\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x14\n\x0c\x63reate_index\x18\x02 \x01(\x04\x12\x14\n\x0cmodify_index\x18\x03 \x01(\x04\"x\n\rCommandResult\x12\r\n\x05index\x18\x01 \x01(\x04\x12%\n\x05\x65rror\x18\x02 \x01(\x0b\x32\x16.rostra.v1.ErrorDetail\x12\x31\n\x0btransaction\x18\x03 \x01(\x0b\x32\x1c.rostra.v1.TransactionResult\"\xb0\x07\n\nStateFrame\x12,\n\x08preamble\x18\x01 \x01(\x0b\x32\x18.rostra.v1.StatePreambleH\x00\x12\x1f\n\x04node\x18\x02 \x01(\x0b\x32\x0f.rostra.v1.NodeH\x00\x12+\n\x07service\x18\x03 \x01(\x0b\x32\x18.rostra.v1.ServiceRecordH\x00\x12!\n\x05\x63heck\x18\x04 \x01(\x0b\x32\x10.rostra.v1.CheckH\x00\x12,\n\x0btopic_index\x18\x05 \x01(\x0b\x32\x15.rostra.v1.TopicIndexH\x00\x12-\n\x06result\x18\x06 \x01(\x0b\x32\x1b.rostra.v1.RememberedResultH\x00\x12*\n\x07trailer\x18\x07 \x01(\x0b\x32\x17.rostra.v1.StateTrailerH\x00\x12\x36\n\tautopilot\x18\x08 \x01(\x0b\x32!.rostra.v1.AutopilotConfigurationH\x00\x12*\n\x06staged\x18\t \x01(\x0b\x32\x18.rostra.v1.StagedRestoreH\x00\x12\"\n\x03key\x18\n \x01(\x0b\x32\x13.rostra.v1.KeyValueH\x00\x12%\n\x07session\x18\x0b \x01(\x0b\x32\x12.rostra.v1.SessionH\x00\x12*\n\nlock_delay\x18\x0c \x01(\x0b\x32\x14.rostra.v1.LockDelayH\x00\x12.\n\x0ckey_deletion\x18\r \x01(\x0b\x32\x16.rostra.v1.KeyDeletionH\x00\x12&\n\x06policy\x18\x0e \x01(\x0b\x32\x14.rostra.v1.AclPolicyH\x00\x12\"\n\x04role\x18\x0f \x01(\x0b\x32\x12.rostra.v1.AclRoleH\x00\x12/\n\x0b\x61uth_method\x18\x10 \x01(\x0b\x32\x18.rostra.v1.AclAuthMethodH\x00\x12\x31\n\x0c\x62inding_rule\x18\x11 \x01(\x0b\x32\x19.rostra.v1.AclBindingRuleH\x00\x12$\n\x05token\x18\x12 \x01(\x0b\x32\x13.rostra.v1.AclTokenH\x00\x12\x36\n\x10\x61\x63\x63\x65ss_bootstrap\x18\x13 \x01(\x0b\x32\x1a.rostra.v1.AccessBootstrapH\x00\x12)\n\x05query\x18\x14 \x01(\x0b\x32\x18.rostra.v1.PreparedQueryH\x00\x12+\n\x07secrets\x18\x15 \x01(\x0b\x32\x18.rostra.v1.AccessSecretsH\x00\x42\t\n\x07\x63ontent\"*\n\tLockDelay\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x10\n\x08until_ns\x18\x02 \x01(\x03\">\n\x0bKeyDeletion\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x13\n\x0bwith_prefix\x18\x02 \x01(\x08\x12\r\n\x05index\x18\x03 \x01(\x04\"\xae\x01\n\rStatePreamble\x12\x16\n\x0e\x66ormat_version\x18\x01 \x01(\r\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0c\x61pplied_term\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\x12\x17\n\x0f\x66orgotten_floor\x18\x05 \x01(\x04\x12\x18\n\x10keys_restored_at\x18\x06 \x01(\x04\x12\x14\n\x0c\x64\x61te_lead_ns\x18\n \x01(\x12\"B\n\rServiceRecord\x12\x0c\n\x04node\x18\x01 \x01(\t\x12#\n\x07service\x18\x02 \x01(\x0b\x32\x12.rostra.v1.Service\"7\n\nTopicIndex\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\r\n\x05index\x18\x03 \x01(\x04\"a\n\x10RememberedResult\x12\x12\n\nrequest_id\x18\x01 \x01(\x0c\x12(\n\x06result\x18\x02 \x01(\x0b\x32\x18.rostra.v1.CommandResult\x12\x0f\n\x07subject\x18\x03 \x01(\x0c\"^\n\rStagedRestore\x12\x12\n\nrestore_id\x18\x01 \x01(\x0c\x12\x13\n\x0bnext_number\x18\x02 \x01(\r\x12\x13\n\x0b\x66irst_index\x18\x03 \x01(\x04\x12\x0f\n\x07time_ns\x18\x04 \x01(\x03\"\x1e\n\x0cStateTrailer\x12\x0e\n\x06\x66rames\x18\x01 \x01(\x04\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,49 +36,51 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COMMANDGROUP']._serialized_start=1317
   _globals['_COMMANDGROUP']._serialized_end=1369
   _globals['_RESTOREPART']._serialized_start=1372
-  _globals['_RESTOREPART']._serialized_end=1545
-  _globals['_DESTROYSESSION']._serialized_start=1547
-  _globals['_DESTROYSESSION']._serialized_end=1575
-  _globals['_SETQUERY']._serialized_start=1577
-  _globals['_SETQUERY']._serialized_end=1644
-  _globals['_REMOVEQUERY']._serialized_start=1646
-  _globals['_REMOVEQUERY']._serialized_end=1671
-  _globals['_SETACCESS']._serialized_start=1673
-  _globals['_SETACCESS']._serialized_end=1738
-  _globals['_REMOVEACCESS']._serialized_start=1740
-  _globals['_REMOVEACCESS']._serialized_end=1800
-  _globals['_BEGINACCESS']._serialized_start=1802
-  _globals['_BEGINACCESS']._serialized_end=1892
-  _globals['_EXPIRETOKENS']._serialized_start=1894
-  _globals['_EXPIRETOKENS']._serialized_end=1908
-  _globals['_ADMITNODE']._serialized_start=1910
-  _globals['_ADMITNODE']._serialized_end=2021
-  _globals['_NOTEMEMBER']._serialized_start=2023
-  _globals['_NOTEMEMBER']._serialized_end=2124
-  _globals['_CLUSTERSECRETS']._serialized_start=2127
-  _globals['_CLUSTERSECRETS']._serialized_end=2366
-  _globals['_ACCESSSECRETS']._serialized_start=2368
-  _globals['_ACCESSSECRETS']._serialized_end=2489
-  _globals['_ACCESSBOOTSTRAP']._serialized_start=2491
-  _globals['_ACCESSBOOTSTRAP']._serialized_end=2573
-  _globals['_COMMANDRESULT']._serialized_start=2575
-  _globals['_COMMANDRESULT']._serialized_end=2695
-  _globals['_STATEFRAME']._serialized_start=2698
-  _globals['_STATEFRAME']._serialized_end=3642
-  _globals['_LOCKDELAY']._serialized_start=3644
-  _globals['_LOCKDELAY']._serialized_end=3686
-  _globals['_KEYDELETION']._serialized_start=3688
-  _globals['_KEYDELETION']._serialized_end=3750
-  _globals['_STATEPREAMBLE']._serialized_start=3753
-  _globals['_STATEPREAMBLE']._serialized_end=3927
-  _globals['_SERVICERECORD']._serialized_start=3929
-  _globals['_SERVICERECORD']._serialized_end=3995
-  _globals['_TOPICINDEX']._serialized_start=3997
-  _globals['_TOPICINDEX']._serialized_end=4052
-  _globals['_REMEMBEREDRESULT']._serialized_start=4054
-  _globals['_REMEMBEREDRESULT']._serialized_end=4151
-  _globals['_STAGEDRESTORE']._serialized_start=4153
-  _globals['_STAGEDRESTORE']._serialized_end=4247
-  _globals['_STATETRAILER']._serialized_start=4249
-  _globals['_STATETRAILER']._serialized_end=4279
+  _globals['_RESTOREPART']._serialized_end=1608
+  _globals['_RESTORETERMS']._serialized_start=1611
+  _globals['_RESTORETERMS']._serialized_end=1741
+  _globals['_DESTROYSESSION']._serialized_start=1743
+  _globals['_DESTROYSESSION']._serialized_end=1771
+  _globals['_SETQUERY']._serialized_start=1773
+  _globals['_SETQUERY']._serialized_end=1840
+  _globals['_REMOVEQUERY']._serialized_start=1842
+  _globals['_REMOVEQUERY']._serialized_end=1867
+  _globals['_SETACCESS']._serialized_start=1869
+  _globals['_SETACCESS']._serialized_end=1934
+  _globals['_REMOVEACCESS']._serialized_start=1936
+  _globals['_REMOVEACCESS']._serialized_end=1996
+  _globals['_BEGINACCESS']._serialized_start=1998
+  _globals['_BEGINACCESS']._serialized_end=2088
+  _globals['_EXPIRETOKENS']._serialized_start=2090
+  _globals['_EXPIRETOKENS']._serialized_end=2104
+  _globals['_ADMITNODE']._serialized_start=2106
+  _globals['_ADMITNODE']._serialized_end=2217
+  _globals['_NOTEMEMBER']._serialized_start=2219
+  _globals['_NOTEMEMBER']._serialized_end=2320
+  _globals['_CLUSTERSECRETS']._serialized_start=2323
+  _globals['_CLUSTERSECRETS']._serialized_end=2562
+  _globals['_ACCESSSECRETS']._serialized_start=2564
+  _globals['_ACCESSSECRETS']._serialized_end=2685
+  _globals['_ACCESSBOOTSTRAP']._serialized_start=2687
+  _globals['_ACCESSBOOTSTRAP']._serialized_end=2769
+  _globals['_COMMANDRESULT']._serialized_start=2771
+  _globals['_COMMANDRESULT']._serialized_end=2891
+  _globals['_STATEFRAME']._serialized_start=2894
+  _globals['_STATEFRAME']._serialized_end=3838
+  _globals['_LOCKDELAY']._serialized_start=3840
+  _globals['_LOCKDELAY']._serialized_end=3882
+  _globals['_KEYDELETION']._serialized_start=3884
+  _globals['_KEYDELETION']._serialized_end=3946
+  _globals['_STATEPREAMBLE']._serialized_start=3949
+  _globals['_STATEPREAMBLE']._serialized_end=4123
+  _globals['_SERVICERECORD']._serialized_start=4125
+  _globals['_SERVICERECORD']._serialized_end=4191
+  _globals['_TOPICINDEX']._serialized_start=4193
+  _globals['_TOPICINDEX']._serialized_end=4248
+  _globals['_REMEMBEREDRESULT']._serialized_start=4250
+  _globals['_REMEMBEREDRESULT']._serialized_end=4347
+  _globals['_STAGEDRESTORE']._serialized_start=4349
+  _globals['_STAGEDRESTORE']._serialized_end=4443
+  _globals['_STATETRAILER']._serialized_start=4445
+  _globals['_STATETRAILER']._serialized_end=4475
 # @@protoc_insertion_point(module_scope)

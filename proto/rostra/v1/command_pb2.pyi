@@ -272,6 +272,8 @@ class RestorePart(_message.Message):
     NEEDS_LEVEL_3_FIELD_NUMBER: _builtins.int
     KEEPS_INDEXES_FIELD_NUMBER: _builtins.int
     LOCK_DELAY_NS_FIELD_NUMBER: _builtins.int
+    NEEDS_LEVEL_4_FIELD_NUMBER: _builtins.int
+    TERMS_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -288,6 +290,12 @@ class RestorePart(_message.Message):
     """Whether records keep their indexes, unless this cluster has shown higher ones for them. Needs level 3."""
     lock_delay_ns: _builtins.int
     """For how long the keys in LockDelay frames cannot be locked, from this entry on. 0: such frames are refused. Needs level 3."""
+    needs_level_4: _builtins.bool
+    """Whether the parts have a field that needs level 4."""
+    @_builtins.property
+    def terms(self) -> Global___RestoreTerms:
+        """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
+
     def __init__(
         self,
         *,
@@ -299,14 +307,60 @@ class RestorePart(_message.Message):
         needs_level_3: _builtins.bool = ...,
         keeps_indexes: _builtins.bool = ...,
         lock_delay_ns: _builtins.int = ...,
+        needs_level_4: _builtins.bool = ...,
+        terms: Global___RestoreTerms | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["frames", b"frames", "has_coordinates", b"has_coordinates", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "number", b"number", "restore_id", b"restore_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["frames", b"frames", "has_coordinates", b"has_coordinates", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___RestorePart: _TypeAlias = RestorePart  # noqa: Y015
+
+@_typing.final
+class RestoreTerms(_message.Message):
+    """RestoreTerms is what decides which members and tokens a restore keeps (docs/design/admission.md#restore)."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OWN_CLUSTER_FIELD_NUMBER: _builtins.int
+    CLUSTER_FIELD_NUMBER: _builtins.int
+    ANCESTORS_FIELD_NUMBER: _builtins.int
+    AUTHORITY_FIELD_NUMBER: _builtins.int
+    CALLER_FIELD_NUMBER: _builtins.int
+    REVIVES_TOKENS_FIELD_NUMBER: _builtins.int
+    own_cluster: _builtins.str
+    """The ID of the cluster that restores."""
+    cluster: _builtins.str
+    """The ID of the cluster that saved the file; empty if the file has none."""
+    authority: _builtins.str
+    """The certificate of its authority; empty if the file has none."""
+    caller: _builtins.str
+    """The accessor ID of the token that asked for the restore."""
+    revives_tokens: _builtins.bool
+    """Whether deleted tokens return, unless they are members, invitations or management tokens."""
+    @_builtins.property
+    def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The ancestors of that cluster."""
+
+    def __init__(
+        self,
+        *,
+        own_cluster: _builtins.str = ...,
+        cluster: _builtins.str = ...,
+        ancestors: _abc.Iterable[_builtins.str] | None = ...,
+        authority: _builtins.str = ...,
+        caller: _builtins.str = ...,
+        revives_tokens: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "caller", b"caller", "cluster", b"cluster", "own_cluster", b"own_cluster", "revives_tokens", b"revives_tokens"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreTerms: _TypeAlias = RestoreTerms  # noqa: Y015
 
 @_typing.final
 class DestroySession(_message.Message):

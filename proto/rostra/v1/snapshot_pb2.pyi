@@ -130,10 +130,13 @@ class RestoreSnapshotRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     WANTS_PROGRESS_FIELD_NUMBER: _builtins.int
+    REVIVES_TOKENS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """A piece of the file."""
     wants_progress: _builtins.bool
     """With the header: asks for progress messages."""
+    revives_tokens: _builtins.bool
+    """With the header: in a cluster that admits its nodes, brings back the ordinary tokens that were deleted after the backup."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter."""
@@ -144,10 +147,11 @@ class RestoreSnapshotRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         data: _builtins.bytes = ...,
         wants_progress: _builtins.bool = ...,
+        revives_tokens: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header", "wants_progress", b"wants_progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header", "revives_tokens", b"revives_tokens", "wants_progress", b"wants_progress"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["header", "data"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -220,10 +224,14 @@ class SnapshotRestored(_message.Message):
     FINDINGS_FIELD_NUMBER: _builtins.int
     UNLISTED_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    TOKENS_FIELD_NUMBER: _builtins.int
+    UNLISTED_TOKENS_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Log index at which the restored state replaced the previous one."""
     unlisted: _builtins.int
     """Number of further such records."""
+    unlisted_tokens: _builtins.int
+    """Number of further such tokens."""
     @_builtins.property
     def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoreFinding]:
         """The first 1,000 records that were skipped or changed."""
@@ -232,6 +240,10 @@ class SnapshotRestored(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """What else an operator should know, in sentences."""
 
+    @_builtins.property
+    def tokens(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoreTokenChange]:
+        """In a cluster that admits its nodes, the first 1,000 tokens that came, went or are not as in the file."""
+
     def __init__(
         self,
         *,
@@ -239,14 +251,50 @@ class SnapshotRestored(_message.Message):
         findings: _abc.Iterable[Global___RestoreFinding] | None = ...,
         unlisted: _builtins.int = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        tokens: _abc.Iterable[Global___RestoreTokenChange] | None = ...,
+        unlisted_tokens: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index", b"index", "unlisted", b"unlisted", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index", b"index", "tokens", b"tokens", "unlisted", b"unlisted", "unlisted_tokens", b"unlisted_tokens", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___SnapshotRestored: _TypeAlias = SnapshotRestored  # noqa: Y015
+
+@_typing.final
+class RestoreTokenChange(_message.Message):
+    """RestoreTokenChange says what a restore did with a token. It has no secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACCESSOR_ID_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    CHANGE_FIELD_NUMBER: _builtins.int
+    IS_MANAGEMENT_FIELD_NUMBER: _builtins.int
+    accessor_id: _builtins.str
+    """The accessor ID."""
+    description: _builtins.str
+    """The description, shortened."""
+    change: _builtins.str
+    """"comes", "goes", "stays deleted" or "keeps its present rights"."""
+    is_management: _builtins.bool
+    """Whether the token has the policy global-management."""
+    def __init__(
+        self,
+        *,
+        accessor_id: _builtins.str = ...,
+        description: _builtins.str = ...,
+        change: _builtins.str = ...,
+        is_management: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "change", b"change", "description", b"description", "is_management", b"is_management"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RestoreTokenChange: _TypeAlias = RestoreTokenChange  # noqa: Y015
 
 @_typing.final
 class RestoreProgress(_message.Message):

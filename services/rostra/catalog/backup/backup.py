@@ -96,10 +96,11 @@ class Backup:
 
 class PartMaker:
     """Joins the records of ``reader`` to the frames of the parts of a restore, and notes what the restore needs. ``sessions`` are those of
-    a file from Consul."""
+    a file from Consul, and ``access`` has the records of access control."""
 
     def __init__(self, reader: SnapshotReader, restore_id: bytes) -> None:
         self.sessions: list[Session] = []
+        self.access: list[AccessRecord] = []
         self._reader = reader
         self._restore_id = restore_id
         self._held: list[bytes] = []
@@ -125,7 +126,8 @@ class PartMaker:
 
     def first_part(self, applied_index: int) -> RestorePart:
         """What all parts have in common, once the whole file is read. ``applied_index`` is the index of this cluster's log."""
-        part = RestorePart(self._restore_id, 0, b"", last=False, has_coordinates=self._level >= 2, needs_level_3=self._level >= 3)
+        level = self._level
+        part = RestorePart(self._restore_id, 0, b"", False, has_coordinates=level >= 2, needs_level_3=level >= 3, needs_level_4=level >= 4)
         if not self._reader.is_from_consul:
             return part
         delay_ns = min(max([MIN_LOCK_DELAY_NS, *(session.lock_delay_ns for session in self.sessions)]), MAX_LOCK_DELAY_NS)
@@ -152,8 +154,10 @@ class PartMaker:
             case Session() if is_from_consul:
                 self.sessions.append(record)
         frame = to_frame(record)
-        of_values = level_of_record(record) if isinstance(record, AccessRecord) else 1
-        self._level = max(self._level, 1 + needs_level_2(frame), level_of_fields(frame), of_values)
+        if isinstance(record, AccessRecord):
+            self.access.append(record)
+            self._level = max(self._level, level_of_record(record))
+        self._level = max(self._level, 1 + needs_level_2(frame), level_of_fields(frame))
         yield frame
 
 

@@ -15,22 +15,27 @@ import tempfile
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 
 from msgspec.structs import replace
 
 from rostra.catalog.backup.backup import PartMaker, packed
 from rostra.catalog.backup.memory import require_memory
+from rostra.catalog.backup.restore_report import OWN_CLUSTER, TrustReport
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.metrics import STATE_MACHINE
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.common.backup.archive import Meta
 from rostra.common.backup.frames import LENGTH
 from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import Restored, RestoreProgress, advised_first_index, finding
 from rostra.common.model.access import Policy
 from rostra.common.model.admission import Heritage
-from rostra.common.model.catalog import RestorePart
+from rostra.common.model.catalog import RestorePart, RestoreTerms
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.time_slices import TimeSlice, in_slices
-from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome
+from rostra.errors import BadRequest, Conflict, Unavailable, UnknownOutcome, Unsupported
 
 log = logging.getLogger("rostra.catalog")
 
@@ -45,15 +50,40 @@ LEFT_FREE_BYTES: Final = 1 << 30
 this amount."""
 PROGRESS_EVERY_S: Final = 0.2
 MAX_ANSWERED: Final = 1000
-"""Most findings in the answer to a restore."""
+"""Most findings, and most tokens, in the answer to a restore."""
+
+
+class Admitting(NamedTuple):
+    """A cluster that admits its nodes. ``terms`` lack what the file says. ``has_secrets`` returns when the log has the secrets, or when
+    that takes too long."""
+
+    terms: RestoreTerms
+    heritage: Heritage
+    has_secrets: Callable[[], Awaitable[None]]
+
+
+def admitting_of(parts: CatalogParts, caller: str = "", *, revives_tokens: bool = False) -> Admitting | None:
+    """None unless the cluster admits its nodes. ``caller`` is an accessor ID."""
+
+    async def has_secrets() -> None:
+        """The leader of a new cluster stores them within a second."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(HOLD_S):
+                while parts.driver.state.store.access.heritage is None:
+                    await parts.driver.publications.changed((ACCESS_TOPIC,))
+
+    terms, heritage = RestoreTerms(parts.driver.cluster_id, caller=caller, revives_tokens=revives_tokens), parts.heritage()
+    return None if heritage is None else Admitting(terms, heritage, has_secrets)
 
 
 async def restore(
-    chunks: AsyncIterator[bytes], state: Callable[[], CatalogState], propose: Callable[[RestorePart], Awaitable[int]], authority: str = ""
+    chunks: AsyncIterator[bytes],
+    state: Callable[[], CatalogState],
+    propose: Callable[[RestorePart], Awaitable[int]],
+    admitting: Admitting | None = None,
 ) -> AsyncGenerator[RestoreProgress | Restored]:
     """Restores a whole file. Yields its progress once the file is checked, and the result at the end. ``propose`` returns the log index at
-    which a part was applied. ``authority`` is the certificate of a cluster that began with ``-init``. Raises ``BadSnapshot``, or any
-    error that a write may raise."""
+    which a part was applied. Raises ``BadSnapshot``, or any error that a write may raise."""
     reader = SnapshotReader()
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES))
     with _Spool() as spool:
@@ -62,17 +92,44 @@ async def restore(
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
-        index = done = 0
-        for number, frames in enumerate(spool.parts()):
+        is_guarded = admitting is not None and await _begin_guarded(propose, first, state)
+        number, done = int(is_guarded), 0
+        for frames in spool.parts():
             if time.perf_counter() >= told + PROGRESS_EVERY_S:
                 yield RestoreProgress(done, spool.size)
                 told = time.perf_counter()
             done += LENGTH.size + len(frames)
-            index = await _propose(propose, replace(first, number=number, frames=frames, last=done == spool.size))
+            before = state().store.access
+            index = await _propose(propose, replace(first, number=number, frames=frames, last=done == spool.size and not is_guarded))
+            number += 1
+    if admitting is not None and is_guarded:
+        await admitting.has_secrets()
+        before, terms = state().store.access, _terms(admitting, reader.meta)
+        index = await _propose(propose, replace(first, number=number, frames=packed(b""), last=True, terms=terms))
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
-    yield await _report(index, reader, maker, first, state(), authority)
+    trust = None
+    if admitting is not None:
+        trust = TrustReport(_terms(admitting, reader.meta), before.heritage or admitting.heritage, is_guarded=is_guarded)
+        await trust.compare(maker.access, before, state().store.access)
+    yield await _report(index, reader, maker, first, state(), trust)
+
+
+async def _begin_guarded(propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, state: Callable[[], CatalogState]) -> bool:
+    """Proposes an empty first part of level 4. Returns False if an older server prevents that. With the secrets, the log has that level."""
+    try:
+        await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True))
+    except Unsupported:
+        if state().store.access.heritage is not None:
+            raise
+        return False
+    return True
+
+
+def _terms(admitting: Admitting, meta: Meta) -> RestoreTerms:
+    terms, saved = replace(admitting.terms, cluster=meta.cluster), meta.heritage
+    return replace(terms, ancestors=saved.ancestors, authority=saved.authority) if isinstance(saved, Heritage) else terms
 
 
 async def _read(chunks: AsyncIterator[bytes], reader: SnapshotReader, maker: PartMaker, spool: _Spool) -> None:
@@ -104,7 +161,9 @@ async def _propose(propose: Callable[[RestorePart], Awaitable[int]], part: Resto
         raise Unavailable("nothing was restored: the leader was lost during the restore") from None
 
 
-async def _report(index: int, reader: SnapshotReader, maker: PartMaker, part: RestorePart, state: CatalogState, authority: str) -> Restored:
+async def _report(
+    index: int, reader: SnapshotReader, maker: PartMaker, part: RestorePart, state: CatalogState, trust: TrustReport | None
+) -> Restored:
     """Logs what is not as it was in the file, and returns the beginning of the same."""
     ended = "it ended with its locks, because a check of it is critical. Does an agent with the node ID in the file run on {}?"
     findings = [
@@ -113,13 +172,12 @@ async def _report(index: int, reader: SnapshotReader, maker: PartMaker, part: Re
         if session.id not in state.store.sessions
     ]
     findings += reader.findings
-    warnings = []
-    saved = reader.meta.heritage
-    if authority != (saved.authority if isinstance(saved, Heritage) else ""):
-        warnings.append(
-            "The file is of a cluster with another authority. Clients that either cluster has admitted need a new invitation. To keep "
-            "those of the file, restore into a new cluster with -init -init-from FILE"
-        )
+    warnings, tokens = [], []
+    if trust is not None:
+        findings += trust.findings
+        warnings, tokens = trust.warnings, trust.tokens
+    elif isinstance(reader.meta.heritage, Heritage):
+        warnings.append(f"The file is of a cluster with another authority. {OWN_CLUSTER}")
     if reader.is_from_consul and not part.keeps_indexes:
         warnings.append(
             f"The records have new indexes, because the index of the file ({reader.meta.index}) is above that of this cluster. Watches "
@@ -133,7 +191,10 @@ async def _report(index: int, reader: SnapshotReader, maker: PartMaker, part: Re
         log.log(logging.INFO if each.is_internal else logging.WARNING, event, extra=fields)
     if reader.unlisted:
         log.warning("further records skipped or changed by a restore", extra={"count": reader.unlisted})
-    return Restored(index, tuple(findings[:MAX_ANSWERED]), reader.unlisted + len(findings[MAX_ANSWERED:]), tuple(warnings))
+    unlisted = reader.unlisted + len(findings[MAX_ANSWERED:])
+    return Restored(
+        index, tuple(findings[:MAX_ANSWERED]), unlisted, tuple(warnings), tuple(tokens[:MAX_ANSWERED]), len(tokens[MAX_ANSWERED:])
+    )
 
 
 class _Spool:

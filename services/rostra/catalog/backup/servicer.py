@@ -34,6 +34,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
     def __init__(self, parts: CatalogParts) -> None:
         super().__init__(parts)
         self._sealing = partial(sealing, parts)
+        self._parts = parts
         self._identity = parts.identity
         self._propose = parts.writes.write
         self._heritage = parts.heritage
@@ -85,16 +86,17 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
                     yield answer
             return
         with self._audit.record(Change("restore", "backup"), first.header.request_id) as recording:
-            (await self._reads.caller(first.header)).require(Resource.ACL, Level.WRITE)
+            caller = await self._reads.caller(first.header)
+            caller.require(Resource.ACL, Level.WRITE)
             self._check_free()
             yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted())
-            from rostra.catalog.backup.restore_upload import restore  # only a restore pays for it
+            from rostra.catalog.backup.restore_upload import admitting_of, restore  # only a restore pays for it
 
             self._check_free()
-            authority = own.authority if (own := self._heritage()) is not None else ""
+            admitting = admitting_of(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)
             self._is_restoring = True
             try:
-                async with aclosing(restore(_data(request_iterator), lambda: self._state, self._propose, authority)) as steps:
+                async with aclosing(restore(_data(request_iterator), lambda: self._state, self._propose, admitting)) as steps:
                     async for step in steps:
                         if isinstance(step, Restored):
                             recording.outcome, restored = CommandOutcome(step.index), step
@@ -103,7 +105,9 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             finally:
                 self._is_restoring = False
         findings = [snapshot_pb2.RestoreFinding(**asdict(each)) for each in restored.findings]
-        yield snapshot_pb2.RestoreSnapshotResponse(restored=snapshot_pb2.SnapshotRestored(**{**asdict(restored), "findings": findings}))
+        tokens = [snapshot_pb2.RestoreTokenChange(**asdict(each)) for each in restored.tokens]
+        answer = snapshot_pb2.SnapshotRestored(**{**asdict(restored), "findings": findings, "tokens": tokens})
+        yield snapshot_pb2.RestoreSnapshotResponse(restored=answer)
 
     def _check_free(self) -> None:
         if self._is_restoring:

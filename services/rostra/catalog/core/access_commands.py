@@ -6,6 +6,7 @@ are those of Consul 1.8.7. Whether the caller may write at all is decided before
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, TypeVar
 
 from msgspec.structs import replace
@@ -34,6 +35,7 @@ from rostra.common.model.access import (
     Token,
     digest,
 )
+from rostra.common.model.admission import Heritage
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 
 R = TypeVar("R", Policy, Role, Token, AuthMethod, BindingRule, Bootstrap, Secrets)
@@ -193,11 +195,18 @@ def note_member(store: Store, moment: Moment, command: NoteMember) -> None:
 
 
 def set_secrets(store: Store, moment: Moment, command: SetSecrets) -> None:
-    """The first secrets may have any epoch, because they can come from a backup."""
+    """The first secrets may have any epoch, because they can come from a backup. Ancestors are never lost: a restore adds them
+    without a new epoch, so the command may not know them."""
     old = store.access.secrets.get(ONLY)
     if old is not None and command.heritage.epoch != old.heritage.epoch + 1:
         raise Conflict("the secrets of the cluster have just been changed")
-    store.access.secrets.set(ONLY, _at(moment, Secrets(command.heritage, since_ns=old.since_ns if old else moment.time_ns), old))
+    heritage = command.heritage if old is None else with_ancestors(command.heritage, old.heritage.ancestors)
+    store.access.secrets.set(ONLY, _at(moment, Secrets(heritage, since_ns=old.since_ns if old else moment.time_ns), old))
+
+
+def with_ancestors(heritage: Heritage, clusters: Iterable[str]) -> Heritage:
+    """The secrets with further ancestors."""
+    return replace(heritage, ancestors=tuple(dict.fromkeys(filter(None, (*heritage.ancestors, *clusters)))))
 
 
 def _at(moment: Moment, record: R, old: R | None) -> R:

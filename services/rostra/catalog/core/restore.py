@@ -12,6 +12,7 @@ This is part of the state machine, so the rule at the top of ``state`` holds her
 - A check that has the same status here keeps the time since when it has it. A check that does not exist here has the time of the backup.
 - Sessions and locks are those of the backup. A session whose check is critical or missing ends at once. A key that somebody holds now, and
   that the backup does not show as locked by the same session, gets the lock delay of that session. Lock indexes do not go back.
+- A cluster that admits its nodes keeps who belongs to it (``restore_trust``).
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.core.frames import Record, is_in, needs_level_2, record_of, require
 from rostra.catalog.core.registrations import status_since
+from rostra.catalog.core.restore_trust import keep_trust
 from rostra.catalog.core.session_commands import MAX_LOCK_DELAY_NS, delay_lock, end_lost_sessions
 from rostra.catalog.store.access_tables import ONLY
 from rostra.catalog.store.moment import Moment
@@ -31,7 +33,7 @@ from rostra.catalog.store.session_table import bindings
 from rostra.catalog.store.store import Store, fold
 from rostra.common.backup.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, decode_frame
 from rostra.common.model.autopilot import AutopilotConfiguration
-from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart, RestoreTerms
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.proto import autopilot_from_proto
 from rostra.errors import Conflict
@@ -84,7 +86,7 @@ class Staging:
         self.next_number += 1
         self.time_ns = moment.time_ns
 
-    def finish(self, moment: Moment, present: Store) -> Store:
+    def finish(self, moment: Moment, present: Store, terms: RestoreTerms | None) -> Store:
         """The restored state, which takes effect at ``moment``. Records that changed here during the restore get its index as their modify
         index, so that it does not go back."""
         store = self.store
@@ -94,6 +96,8 @@ class Staging:
                 if (staged := mine.get(key)) is not None:
                     row.put(store, key, replace(staged, modify_index=moment.index))
         store.access.secrets.set(ONLY, present.access.secrets.get(ONLY))
+        if terms is not None:
+            keep_trust(store, present, moment, terms)
         store.commit()
         self._delay_locks(moment, present)
         for session in store.sessions:

@@ -17,8 +17,8 @@ same holds for the date of the log (``Moment.date_ns``), of which it is made. Th
 in snapshots too. It decides who is told the outcome, never what is applied.
 
 Apply is total and deterministic: every command has a result, and a refused command changes nothing. The rule holds for all modules that
-apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions`` and
-``restore``.
+apply commands: ``registrations``, ``key_commands``, ``session_commands``, ``query_commands``, ``access_commands``, ``transactions``,
+``restore`` and ``restore_trust``.
 """
 
 from __future__ import annotations
@@ -173,12 +173,13 @@ class CatalogState:
         if part.number == 0:
             self.staging = Staging(part.restore_id, index)
         outcome, keys, replaced = CommandOutcome(index), NO_KEYS, False
+        moment = Moment(index, self.time_ns, self.date_lead_ns)
         try:
             if self.staging is None:
                 raise Conflict("the restore was given up: it took too long, or was refused before")
-            self.staging.add(part, Moment(index, self.time_ns, self.date_lead_ns), self.store)
+            self.staging.add(part, moment, self.store)
             if part.last:
-                old, self.store = self.store, self.staging.finish(Moment(index, self.time_ns, self.date_lead_ns), self.store)
+                old, self.store = self.store, self.staging.finish(moment, self.store, part.terms)
                 if part.keeps_indexes:  # a view of a key takes no state with a lower index than it has
                     self.store.keys.restored_at = index
                 keys = KeyChanges(removed=((b"", old.keys.detach()),))

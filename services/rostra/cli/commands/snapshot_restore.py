@@ -11,7 +11,7 @@ from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line
-from rostra.cli.snapshot_files import snapshot_file
+from rostra.cli.snapshot_files import add_key_flag, snapshot_file
 from rostra.common.backup.records import Restored, RestoreProgress
 from rostra.errors import BadRequest, Unavailable
 
@@ -30,21 +30,32 @@ def run(arguments: Sequence[str]) -> int:
         """
         Replaces the whole catalog by a file that rostra or Consul saved, at one moment and on every
         server. What is not in the file is gone. A damaged file changes nothing. Records that are
-        skipped or changed are named on standard error. FILE may be - for standard input.
+        skipped or changed are named on standard error. FILE may be - for standard input, an s3:// URL,
+        or a folder or prefix, which stands for its newest backup.
+
+        A cluster that admits its nodes keeps its members, invitations and management tokens, and
+        the caller's token. Tokens that come, go or stay deleted are named too.
         """,
         arguments="FILE",
         arguments_max=1,
     )
     add_server_flags(parser)
+    add_key_flag(parser)
+    parser.switch("revive-tokens", "Bring back the tokens that were deleted after the backup, except members and management tokens.")
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
-    with snapshot_file(options.arguments[0], "Sending") as source:
-        restored = _follow(Api(options).upload("/v1/snapshot", "restoring snapshot", source.parts, source.size, {"progress": ""}))
+    query = {"progress": "", **({"revive-tokens": ""} if options.revive_tokens else {})}
+    with snapshot_file(options.arguments[0], "Sending", options.key_file) as source:
+        restored = _follow(Api(options).upload("/v1/snapshot", "restoring snapshot", source.parts, source.size, query))
     for each in restored.findings:
         complain(str(each))
     if restored.unlisted:
         complain(f"{restored.unlisted} further records are skipped or changed; rostra snapshot inspect names more of them")
+    for token in restored.tokens:
+        complain(str(token))
+    if restored.unlisted_tokens:
+        complain(f"{restored.unlisted_tokens} further tokens come, go or stay deleted; the log of the server names more of them")
     for warning in restored.warnings:
         complain(f"Warning: {warning}")
     print_line("Restored snapshot")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from rostra.common.model.access import AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.autopilot import AutopilotConfiguration
@@ -59,13 +59,28 @@ class RestoreProgress(Struct, frozen=True, rename="pascal"):
     total_bytes: int
 
 
+class TokenChange(Struct, frozen=True, rename="pascal"):
+    """What a restore did with a token. The fields are described at ``RestoreTokenChange`` in snapshot.proto."""
+
+    accessor_id: str = field(name="AccessorID")
+    description: str
+    change: str
+    is_management: bool = False
+
+    def __str__(self) -> str:
+        return f"{'Management token' if self.is_management else 'Token'} {_described(self.accessor_id, self.description)} {self.change}"
+
+
 class Restored(Struct, frozen=True, rename="pascal"):
-    """The result of a restore, which took effect at the log index ``index``. ``unlisted`` counts the findings that are left out."""
+    """The result of a restore, which took effect at the log index ``index``. ``unlisted`` counts the findings that are left out, and
+    ``unlisted_tokens`` the tokens."""
 
     index: int
     findings: tuple[Finding, ...] = ()
     unlisted: int = 0
     warnings: tuple[str, ...] = ()
+    tokens: tuple[TokenChange, ...] = ()
+    unlisted_tokens: int = 0
 
 
 class Kind(NamedTuple):

@@ -196,6 +196,17 @@ class Deregistration(Struct, frozen=True):
     check_id: str = ""
 
 
+class RestoreTerms(Struct, frozen=True):
+    """What decides which members and tokens a restore keeps. The fields are described at ``RestoreTerms`` in command.proto."""
+
+    own_cluster: str
+    cluster: str = ""
+    ancestors: tuple[str, ...] = ()
+    authority: str = ""
+    caller: str = ""
+    revives_tokens: bool = False
+
+
 class RestorePart(Struct, frozen=True):
     """One part of a restore (``rostra.v1.RestorePart``). ``frames`` are compressed."""
 
@@ -207,6 +218,8 @@ class RestorePart(Struct, frozen=True):
     needs_level_3: bool = False
     keeps_indexes: bool = False
     lock_delay_ns: int = 0
+    needs_level_4: bool = False
+    terms: RestoreTerms | None = None
 
 
 class CoordinateUpdate(Struct, frozen=True):

@@ -18,12 +18,13 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 from google.protobuf.descriptor import Descriptor
 from google.protobuf.message import DecodeError, Message
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, NoteMember, RemoveAccess, SetAccess, SetSecrets
 from rostra.common.model.access_rules import check_access_record, check_begin_access, check_remove_access, check_set_access, level_of_record
 from rostra.common.model.authors import AUTHOR_LEVEL, UNKNOWN, Author, encode_author
 from rostra.common.model.autopilot import AutopilotChange
-from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart
+from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart, RestoreTerms
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.common.model.key_rules import check_create_session, check_destroy_session, check_key_operation, check_transaction, value_sizes
@@ -86,6 +87,8 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestorePart.needs_level_3": 3,
     "rostra.v1.RestorePart.keeps_indexes": 3,
     "rostra.v1.RestorePart.lock_delay_ns": 3,
+    "rostra.v1.RestorePart.needs_level_4": 4,
+    "rostra.v1.RestorePart.terms": 4,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,
     "rostra.v1.Node.locality": 3,
@@ -268,11 +271,14 @@ def _check_group(group: CommandGroup) -> None:
 
 
 def _restore_to_proto(part: RestorePart) -> command_pb2.RestorePart:
-    return command_pb2.RestorePart(**{name: getattr(part, name) for name in part.__struct_fields__})
+    return command_pb2.RestorePart(**{**asdict(part), "terms": part.terms and asdict(part.terms)})
 
 
 def _restore_from_proto(message: command_pb2.RestorePart) -> RestorePart:
-    return RestorePart(*(getattr(message, name) for name in RestorePart.__struct_fields__))
+    fields = {name: getattr(message, name) for name in RestorePart.__struct_fields__}
+    terms = {name: getattr(message.terms, name) for name in RestoreTerms.__struct_fields__}
+    fields["terms"] = RestoreTerms(**{**terms, "ancestors": tuple(message.terms.ancestors)}) if message.HasField("terms") else None
+    return RestorePart(**fields)
 
 
 def _is_lossless(registration: Registration) -> bool:

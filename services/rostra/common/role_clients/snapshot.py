@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
+from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
 from grpc import aio
 from msgspec import Struct
 
-from rostra.common.backup.records import Finding, Restored, RestoreProgress
+from rostra.common.backup.records import Finding, Restored, RestoreProgress, TokenChange
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import Repeat, ServerClient, converted, request_header
 from rostra.common.rpc.status import error_from_rpc, readable
@@ -50,9 +51,9 @@ class SnapshotClient(ServerClient):
         what = first.description
         return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others), what.is_sealed)
 
-    async def restore(self, chunks: AsyncIterator[bytes]) -> AsyncGenerator[RestoreProgress | Restored]:
+    async def restore(self, chunks: AsyncIterator[bytes], *, revives_tokens: bool = False) -> AsyncGenerator[RestoreProgress | Restored]:
         """Sends a whole file. Then yields the progress, and the result at the end. Closing it before that cancels the restore."""
-        call = await self._servers.ask(self._begin_restore, Repeat.NEVER)
+        call = await self._servers.ask(partial(self._begin_restore, revives_tokens), Repeat.NEVER)
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()
@@ -62,21 +63,25 @@ class SnapshotClient(ServerClient):
                     findings = tuple(
                         Finding(each.kind, each.name, each.problem, each.is_kept, each.is_internal) for each in result.findings
                     )
-                    yield Restored(result.index, findings, result.unlisted, tuple(result.warnings))
+                    tokens = tuple(
+                        TokenChange(each.accessor_id, each.description, each.change, each.is_management) for each in result.tokens
+                    )
+                    yield Restored(result.index, findings, result.unlisted, tuple(result.warnings), tokens, result.unlisted_tokens)
                     return
                 yield RestoreProgress(answer.progress.done_bytes, answer.progress.total_bytes)
             raise Unavailable("the server ended the restore without an answer")
         finally:
             call.cancel()
 
-    async def _begin_restore(self, channel: aio.Channel, hold_s: float) -> Any:
+    async def _begin_restore(self, revives_tokens: bool, channel: aio.Channel, hold_s: float) -> Any:
         """Returns the call when the server is ready for the file. Only this part can be repeated, because the file can be read once."""
         try:
             call = self._method(channel, "RestoreSnapshot")()
         except aio.UsageError as error:
             raise Unavailable(str(error)) from None
         try:
-            await _write(call, snapshot_pb2.RestoreSnapshotRequest(header=request_header(self._datacenter, hold_s), wants_progress=True))
+            header = request_header(self._datacenter, hold_s)
+            await _write(call, snapshot_pb2.RestoreSnapshotRequest(header=header, wants_progress=True, revives_tokens=revives_tokens))
             await _next(call)
         except BaseException:
             call.cancel()

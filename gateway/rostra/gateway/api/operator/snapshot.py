@@ -38,7 +38,8 @@ class SnapshotEndpoints(Subject):
             route("GET", "/v1/snapshot", "Saves the catalog as a file.", self.save,
                   parameters=("dc", "stale", "consistent", "format", "seal"), answers=(FILE_TYPE, SEALED_TYPE)),
             route("PUT", "/v1/snapshot", "Restores the catalog from a file of rostra or of Consul.", self.restore,
-                  parameters=("dc", "progress"), body_type=FILE_TYPE, streams_body=True, answers=("application/json", LINES_TYPE)),
+                  parameters=("dc", "progress", "revive-tokens"), body_type=FILE_TYPE, streams_body=True,
+                  answers=("application/json", LINES_TYPE)),
         ]  # fmt: skip
 
     async def save(self, request: Request) -> StreamedAnswer:
@@ -68,13 +69,16 @@ class SnapshotEndpoints(Subject):
             return StreamedAnswer([LINES, VARY], _lines(await anext(steps), steps), has_end=True)
         *_, restored = [step async for step in steps]
         assert isinstance(restored, Restored), "the last step is the result"
-        return json_answer(msgspec.json.encode(restored)) if restored.findings or restored.warnings else DONE
+        return json_answer(msgspec.json.encode(restored)) if restored.findings or restored.warnings or restored.tokens else DONE
 
     async def _steps(self, request: Request) -> AsyncGenerator[RestoreProgress | Restored]:
         """In this datacenter, the result waits up to ``CATCH_UP_S`` for the views of this agent."""
         assert request.stream is not None, "the route takes its body as a stream"
         other = self._other(request)
-        async with aclosing(self._backends.snapshots.of(other).restore(request.stream)) as steps:
+        revives = request.parameters.get("revive-tokens", "false")
+        if revives not in ("", "true", "false"):
+            raise HttpError(400, "Bad request: revive-tokens must be true or false")
+        async with aclosing(self._backends.snapshots.of(other).restore(request.stream, revives_tokens=revives != "false")) as steps:
             async for step in steps:
                 if isinstance(step, Restored) and not other:
                     await self._backends.writer.caught_up(step.index, timeout_s=CATCH_UP_S)

@@ -1,0 +1,119 @@
+"""Names what a restore did with the tokens of a cluster that admits its nodes. It compares the file with the records before and after, so
+it repeats no rule of ``restore_trust``."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from rostra.catalog.core.restore_trust import Origin, is_admission, is_management, origin_of
+from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
+from rostra.common.backup.reader import MAX_LISTED
+from rostra.common.backup.records import Finding, TokenChange, finding, shown
+from rostra.common.model.access import RESERVED, AccessRecord, Policy, Role, Token
+from rostra.common.model.admission import Heritage
+from rostra.common.model.catalog import RestoreTerms
+from rostra.common.rpc.time_slices import in_slices
+
+log = logging.getLogger("rostra.catalog")
+
+COMES: Final = "comes"
+GOES: Final = "goes"
+STAYS_DELETED: Final = "stays deleted"
+KEEPS_RIGHTS: Final = "keeps its present rights"
+
+OWN_CLUSTER: Final = "Its clients need a new invitation. To keep them, begin a new cluster with -init-from FILE"
+
+
+class TrustReport:
+    """``heritage`` has the secrets before the restore. Without ``is_guarded``, an older server has prevented ``terms``. After ``compare``,
+    ``tokens`` has the management tokens first, and members and invitations last. ``findings`` has the other records of access control."""
+
+    def __init__(self, terms: RestoreTerms, heritage: Heritage, *, is_guarded: bool) -> None:
+        self.tokens: list[TokenChange] = []
+        self.findings: list[Finding] = []
+        self.warnings: list[str] = []
+        self._terms = terms
+        self._origin = origin_of(terms, heritage)
+        self._is_guarded = is_guarded
+        self._ordinary: Counter[str] = Counter()
+        self._ranks: tuple[list[TokenChange], ...] = ([], [], [])
+
+    async def compare(self, saved: Sequence[AccessRecord], before: AccessTables, after: AccessTables) -> None:
+        """``saved`` has the records of the file. Also logs the result."""
+        roles = {access_key(each): each for each in saved if isinstance(each, Role)}
+        async for record in in_slices(saved):
+            if not isinstance(record, Token):
+                self._compare_grant(record, after.find(kind_of(record), access_key(record)))
+            elif change := self._change_of(record, before, after):
+                self._note(record, change, manages=is_management(record, roles))
+        async for token in in_slices(list(before.tokens)):
+            if not _has(after, token):
+                self._note(token, GOES, manages=is_management(token, before.roles))
+        self.tokens = [each for rank in self._ranks for each in rank]
+        self._warn()
+        async for each in in_slices(self.tokens[:MAX_LISTED]):
+            fields = {"accessor": each.accessor_id, "description": each.description, "change": each.change}
+            log.log(logging.WARNING if each.is_management else logging.INFO, "token after a restore", extra=fields)
+        for warning in self.warnings:
+            log.warning("a restore needs attention", extra={"reason": warning})
+
+    def _change_of(self, token: Token, before: AccessTables, after: AccessTables) -> str:
+        now = after.tokens.get(access_key(token))
+        if now is None or now.secret_id != token.secret_id:
+            return "" if self._origin is Origin.OTHER and is_admission(token) else STAYS_DELETED
+        if not _has(before, token):
+            return COMES
+        return KEEPS_RIGHTS if now.links != token.links else ""
+
+    def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
+        if now is None:
+            self.findings.append(finding(saved, "it was deleted after the backup, and stays deleted without -revive-tokens"))
+        elif replace(now, create_index=saved.create_index, modify_index=saved.modify_index) == saved or access_key(saved).startswith(
+            RESERVED
+        ):
+            return
+        elif isinstance(now, Policy | Role) and now.name.endswith(access_key(now)):
+            self.findings.append(finding(saved, f"its name is in use, so it is now {now.name}", is_kept=True))
+        else:
+            self.findings.append(finding(saved, "it differs from the file, and stays as it is now"))
+
+    def _note(self, token: Token, change: str, *, manages: bool) -> None:
+        rank = 0 if manages else 2 if is_admission(token) else 1
+        self._ranks[rank].append(TokenChange(shown(token.accessor_id), shown(token.description), change, manages))
+        self._ordinary[change] += rank == 1
+
+    def _warn(self) -> None:
+        """An agent of version 0.3 passes on only these sentences, and no ``tokens``."""
+        warn = self.warnings.append
+        if not self._is_guarded:
+            count = Counter(each.change for each in self.tokens)
+            warn(
+                f"Not every server has version 0.4, so all tokens are those of the file: {count[COMES]} that this cluster did not have are "
+                f"valid, also revoked ones, and {count[GOES]} are gone. Revoke them again. Clients that were admitted after the backup "
+                "need a new invitation"
+            )
+        if self._origin is Origin.THIS:
+            if self._ordinary[STAYS_DELETED] and not self._terms.revives_tokens:
+                warn(f"Ordinary tokens that stay deleted: {self._ordinary[STAYS_DELETED]}. To bring them back, add -revive-tokens")
+        elif self._origin is Origin.LOST:
+            warn("The file is of a cluster whose log was lost. Nodes and tokens that were removed after the backup are back. Remove them")
+        else:
+            if self._terms.authority:
+                warn(f"The file is of a cluster with another authority. {OWN_CLUSTER}")
+            else:
+                warn(
+                    "The file counts as that of another cluster, because it has no authority and its cluster is not known here. Its tokens "
+                    "are valid now. Its agents and their services are left out, and return when they are admitted"
+                )
+            if any(each.change == COMES for each in self._ranks[0]):
+                warn("The management tokens of the file are valid here now. Delete those that you do not need")
+
+
+def _has(access: AccessTables, token: Token) -> bool:
+    found = access.tokens.get(access_key(token))
+    return found is not None and found.secret_id == token.secret_id

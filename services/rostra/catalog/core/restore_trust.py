@@ -1,0 +1,200 @@
+"""What a restore keeps in a cluster that admits its nodes: members, invitations, and the rights of those who run it
+(docs/design/admission.md#restore).
+
+This is part of the state machine, so the rule at the top of ``state`` holds here too. It runs at the last part, and reads only the two
+stores and that part. So it sees every admission and removal up to that entry, and a Raft snapshot needs nothing for it.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Mapping
+from typing import Any, Final, TypeVar
+
+from msgspec.structs import replace
+
+from rostra.catalog.core.access_commands import with_ancestors
+from rostra.catalog.core.registrations import deregister
+from rostra.catalog.store.access_tables import ONLY, AccessTable, AccessTables, member_name
+from rostra.catalog.store.moment import Moment
+from rostra.catalog.store.store import Store, fold
+from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, RESERVED, Policy, Role, Token, digest
+from rostra.common.model.admission import Heritage
+from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms
+from rostra.errors import Conflict
+
+Linking = TypeVar("Linking", Token, Role)
+Kept = TypeVar("Kept", Token, Node, Check)
+Named = TypeVar("Named", Policy, Role)
+
+KEPT_OF_NAME: Final = 90
+"""With a hyphen and an ID, a name stays within 128 characters."""
+
+
+class Origin(enum.Enum):
+    """Which cluster a file is of."""
+
+    THIS = enum.auto()
+    LOST = enum.auto()
+    """One with the same authority, whose log was lost."""
+    OTHER = enum.auto()
+
+
+def origin_of(terms: RestoreTerms, heritage: Heritage) -> Origin:
+    """``heritage`` has the secrets of the cluster that restores."""
+    if terms.cluster and terms.cluster in (terms.own_cluster, *heritage.ancestors):
+        return Origin.THIS
+    return Origin.LOST if terms.authority in (heritage.authority, *heritage.former_authorities) else Origin.OTHER
+
+
+def is_admission(token: Token) -> bool:
+    """Whether the token is a member or an invitation."""
+    return token.invitation is not None or bool(member_name(token))
+
+
+def is_management(token: Token, roles: Mapping[str, Role] | AccessTable[Role]) -> bool:
+    """Whether the token has the management policy, by itself or by one of ``roles``."""
+    holders: list[Token | Role | None] = [token, *(roles.get(link.id.lower()) for link in token.roles)]
+    return any(link.id == MANAGEMENT_POLICY for holder in holders if holder is not None for link in holder.policies)
+
+
+def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms) -> None:
+    """Changes ``store``, which has the records of the file. The caller ends the sessions of removed nodes. Raises ``Conflict``."""
+    secrets = present.access.secrets.get(ONLY)
+    if secrets is None:
+        raise Conflict("the leader has not stored the secrets of the cluster yet: try again")
+    origin = origin_of(terms, secrets.heritage)
+    if origin is Origin.LOST:
+        heritage = with_ancestors(secrets.heritage, (*terms.ancestors, terms.cluster))
+        store.access.secrets.set(ONLY, replace(secrets, heritage=heritage, modify_index=moment.index))
+    names = _member_names(present.access, store.access)
+    saved_members = _members(store.access, names)
+    staying = _staying_tokens(store.access, present.access, names, origin, terms.caller)
+    _sift_tokens(store.access, present.access, staying, moment, origin, revives=terms.revives_tokens)
+    if origin is Origin.THIS:
+        _sift_grants(store.access, present.access, moment, revives=terms.revives_tokens)
+    _keep_tokens(store.access, present.access, staying, moment)
+    if (bootstrap := present.access.bootstraps.get(ONLY)) is not None:
+        store.access.bootstraps.set(ONLY, bootstrap)
+    _keep_nodes(store, present, _members(store.access, names), saved_members)
+
+
+def _member_names(*accesses: AccessTables) -> dict[str, str]:
+    """The folded names of all members, by the keys of their tokens. Each costs a hash, so it is found only once."""
+    names: dict[str, str] = {}
+    for access in accesses:
+        names |= {key: fold(name) for key, token in access.tokens.items() if key not in names and (name := member_name(token))}
+    return names
+
+
+def _members(access: AccessTables, names: Mapping[str, str]) -> dict[str, str]:
+    """The secrets of the members, by folded name."""
+    return {names[key]: token.secret_id for key, token in access.tokens.items() if key in names}
+
+
+def _staying_tokens(saved: AccessTables, now: AccessTables, members: Mapping[str, str], origin: Origin, caller: str) -> dict[str, Token]:
+    """The tokens that stay as they are now. Every cluster has an anonymous token, so that of another log is not the same one."""
+
+    def stays(key: str, token: Token) -> bool:
+        if key in members or token.invitation is not None or key == caller.lower() or is_management(token, now.roles):
+            return True
+        if key == ANONYMOUS_TOKEN:
+            return origin is Origin.THIS or key not in saved.tokens
+        return key in saved.tokens or saved.tokens.find(digest(token.secret_id)) is not None
+
+    return {key: token for key, token in now.tokens.items() if stays(key, token)}
+
+
+def _sift_tokens(
+    saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment, origin: Origin, *, revives: bool
+) -> None:
+    """Removes the tokens of the file that do not come back."""
+    taken = {token.secret_id for token in staying.values()}
+
+    def comes(token: Token) -> bool:
+        if token.secret_id in taken:
+            return False
+        if origin is Origin.THIS:
+            return revives and not (is_admission(token) or is_management(token, saved.roles) or is_management(token, now.roles))
+        return origin is Origin.LOST or not is_admission(token)
+
+    for key, token in [each for each in saved.tokens.items() if each[0] not in staying]:
+        if not comes(token):
+            saved.tokens.set(key, None)
+        elif token.membership is not None:  # times and epochs of the lost log mean nothing in this one
+            saved.tokens.set(key, replace(token, membership=replace(token.membership, seen_ns=moment.time_ns, epoch=0)))
+
+
+def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revives: bool) -> None:
+    """In the same cluster, what grants rights stays as it is now, or deleted. Only a policy returns: it grants nothing without a link."""
+    tables: tuple[tuple[AccessTable[Any], AccessTable[Any]], ...] = (
+        (saved.roles, now.roles),
+        (saved.auth_methods, now.auth_methods),
+        (saved.binding_rules, now.binding_rules),
+    )
+    for table, present in tables:
+        for key, _ in list(table.items()):
+            if key in present or not revives:
+                table.set(key, present.get(key))
+    roles = {key: _without_dead_links(role, now, moment) for key, role in now.roles.items() if key in saved.roles}
+    _put_named(saved.roles, roles, moment)
+    linked = {link.id.lower() for role in roles.values() for link in role.policies}
+    _put_named(saved.policies, {key: policy for key, policy in now.policies.items() if key in saved.policies or key in linked}, moment)
+
+
+def _keep_tokens(saved: AccessTables, now: AccessTables, staying: Mapping[str, Token], moment: Moment) -> None:
+    """Stores the tokens with their present roles and policies, and the built-in policies."""
+    for key, token in staying.items():
+        if _differs(saved.tokens.get(key), kept := _without_dead_links(token, now, moment)):
+            saved.tokens.set(key, kept)
+    linked = {link.id.lower() for token in staying.values() for link in token.roles}
+    roles = {key: _without_dead_links(role, now, moment) for key, role in now.roles.items() if key in linked}
+    _put_named(saved.roles, roles, moment)
+    holders: list[Token | Role] = [*staying.values(), *roles.values()]
+    linked = {link.id.lower() for holder in holders for link in holder.policies}
+    _put_named(saved.policies, {key: policy for key, policy in now.policies.items() if key in linked or key.startswith(RESERVED)}, moment)
+
+
+def _without_dead_links(record: Linking, now: AccessTables, moment: Moment) -> Linking:
+    """A link to a deleted policy or role is still stored. It would grant rights again if the file brought that record back."""
+    living = replace(record, policies=tuple(link for link in record.policies if link.id.lower() in now.policies))
+    if isinstance(living, Token):
+        living = replace(living, roles=tuple(link for link in living.roles if link.id.lower() in now.roles))
+    return record if living == record else replace(living, modify_index=moment.index)
+
+
+def _put_named(table: AccessTable[Named], kept: Mapping[str, Named], moment: Moment) -> None:
+    """Stores records of the present. Another record with one of their names gets its ID appended."""
+    names = {record.name.lower() for record in kept.values()}
+    for key, record in [each for each in table.items() if each[0] not in kept and each[1].name.lower() in names]:
+        table.set(key, replace(record, name=f"{record.name[:KEPT_OF_NAME]}-{key}", modify_index=moment.index))
+    for key, record in kept.items():
+        table.set(key, record)
+
+
+def _keep_nodes(store: Store, present: Store, members: Mapping[str, str], saved_members: Mapping[str, str]) -> None:
+    """Removes the agents of the file that are no members, or whose name another machine has now. A member keeps its present node and
+    ``serfHealth``; its agent registers the rest again. ``saved_members`` are those of the file."""
+    serf = fold(SERF_HEALTH)
+    known = {name: node for name, node in present.nodes.items() if name in members}
+    taken_ids = {fold(node.id) for node in known.values() if node.id}
+
+    def returns(name: str, node_id: str) -> bool:
+        if name in known:
+            return fold(known[name].id) == node_id
+        if name in saved_members or (name, serf) in store.checks:
+            return name in members and members[name] == saved_members.get(name) and node_id not in taken_ids
+        return node_id not in taken_ids
+
+    for name in [name for name, node in store.nodes.items() if not returns(name, fold(node.id))]:
+        deregister(store, Deregistration(name))
+    for name, node in known.items():
+        if _differs(store.nodes.get(name), node):
+            store.set_node(name, node)
+        if (health := present.checks.get((name, serf))) is not None and _differs(store.checks.get((name, serf)), health):
+            store.set_check((name, serf), health)
+
+
+def _differs(staged: Kept | None, kept: Kept) -> bool:
+    """Most records are as in the file. To compare one takes far less time than to store it."""
+    return staged is None or staged.modify_index < kept.modify_index or replace(staged, modify_index=kept.modify_index) != kept

@@ -1,0 +1,362 @@
+"""In a cluster that admits its nodes, a restore brings back data, and no trust that has ended."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.catalog.backup import restore_upload
+from rostra.catalog.backup.backup import Backup
+from rostra.catalog.backup.restore_upload import Admitting, restore
+from rostra.catalog.store.access_tables import AccessTables
+from rostra.common.backup.records import Restored
+from rostra.common.model.access import (
+    ANONYMOUS_TOKEN,
+    MANAGEMENT_POLICY,
+    AccessKind,
+    AdmitNode,
+    AuthMethod,
+    BeginAccess,
+    BindingRule,
+    Invitation,
+    Link,
+    Membership,
+    NodeIdentity,
+    NoteMember,
+    Policy,
+    RemoveAccess,
+    Role,
+    SetAccess,
+    SetSecrets,
+    Token,
+)
+from rostra.common.model.admission import Heritage, node_accessor
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, RestorePart, RestoreTerms, Service
+from rostra.common.model.commands import encode_command
+from rostra.errors import PermissionDenied, Unsupported
+
+from ..helpers import ID_1, Book, load, op, save, session
+
+OURS = Heritage("ours", "key", (bytes(32),), "consul", epoch=1)
+THEIRS = replace(OURS, authority="theirs")
+FORMATS = pytest.mark.parametrize("in_consuls_format", [False, True])
+
+
+class Cluster(Book):
+    """IDs are the names of the records. ``level`` is what all servers understand."""
+
+    def __init__(self, cluster_id: str, heritage: Heritage | None = OURS, *, level: int = 4) -> None:
+        super().__init__()
+        self.id, self.first, self.level = cluster_id, heritage, level
+        if heritage is not None:
+            self.ok(BeginAccess(Token(f"first-{cluster_id}", f"secret of first-{cluster_id}"), configured=True))
+            if level >= 4:
+                self.ok(SetSecrets(heritage))
+
+    @property
+    def access(self) -> AccessTables:
+        return self.state.store.access
+
+    def token(self, name: str, *policies: str, roles: Sequence[str] = (), **more: Any) -> None:
+        token = Token(name, f"secret of {name}", f"about {name}", tuple(map(Link, policies)), tuple(map(Link, roles)))
+        self.ok(SetAccess(replace(token, **more), create=name not in self.access.tokens))
+
+    def policy(self, name: str, /, rules: str = 'operator = "write"', **more: Any) -> None:
+        self.ok(SetAccess(replace(Policy(name, name, rules=rules), **more), create=name not in self.access.policies))
+
+    def role(self, name: str, *policies: str) -> None:
+        self.ok(SetAccess(Role(name, name, policies=tuple(map(Link, policies))), create=name not in self.access.roles))
+
+    def admit(self, name: str, invitation: str = "", machine: str = "") -> None:
+        membership = Membership(epoch=9) if self.level >= 4 else None
+        identities = (NodeIdentity(name, "dc1"),)
+        token = Token(node_accessor(name), f"secret of {machine or name}", name, node_identities=identities, membership=membership)
+        self.ok(AdmitNode(token, invitation))
+        self.agent(name, machine=machine)
+
+    def agent(self, name: str, address: str = "10.0.0.1", machine: str = "") -> None:
+        alive = Check(name, SERF_HEALTH, "Serf", HealthStatus.PASSING)
+        service = Service(f"on-{machine or name}", "web")
+        self.ok(Registration(Node(name, address, id=node_accessor(f"id {machine or name}")), service=service, checks=(alive,)))
+
+    def delete(self, *names: str, kind: AccessKind = AccessKind.TOKEN) -> None:
+        for name in names:
+            self.ok(RemoveAccess(kind, name))
+
+    def remove(self, name: str) -> None:
+        self.delete(node_accessor(name))
+        self.deregister(name)
+
+    def backup(self, *, in_consuls_format: bool = True, has_secrets: bool = True) -> bytes:
+        heritage = (self.access.heritage or self.first) if has_secrets else None
+        return b"".join(Backup(self.state, self.id, "dc1", in_consuls_format=in_consuls_format, heritage=heritage).file())
+
+    async def restore(self, file: bytes, before_last: Callable[[], None] = lambda: None, **terms: Any) -> Restored:
+        async def chunks() -> AsyncIterator[bytes]:
+            yield file
+
+        async def propose(part: RestorePart) -> int:
+            encoded = encode_command(part, b"")
+            if encoded.level > self.level:
+                raise Unsupported(f"a command of level {encoded.level}")
+            if part.last:
+                before_last()
+            return self.ok(encoded.command).outcome.index
+
+        async def has_secrets() -> None:
+            pass
+
+        admitting = self.first and Admitting(RestoreTerms(self.id, **terms), self.first, has_secrets)
+        *_, restored = [step async for step in restore(chunks(), lambda: self.state, propose, admitting)]
+        assert isinstance(restored, Restored)
+        return restored
+
+    def members(self) -> set[str]:
+        return {each.node_identities[0].node for each in self.access.tokens if each.node_identities}
+
+    def tokens(self) -> set[str]:
+        return {each.accessor_id for each in self.access.tokens if not each.node_identities} - {ANONYMOUS_TOKEN}
+
+    def nodes(self) -> set[str]:
+        return set(self.state.store.nodes.keys())
+
+    def rules(self, name: str) -> set[str]:
+        token = self.access.tokens.get(name)
+        assert token is not None
+        roles = [role for link in token.roles if (role := self.access.roles.get(link.id))]
+        links = [link for holder in (token, *roles) for link in holder.policies]
+        return {policy.rules for link in links if (policy := self.access.policies.get(link.id))}
+
+
+def changes(restored: Restored) -> dict[str, str]:
+    return {each.description.removeprefix("about ") or each.accessor_id: each.change for each in restored.tokens}
+
+
+def lived(cluster_id: str = "a", heritage: Heritage = OURS, level: int = 4) -> Cluster:
+    cluster = Cluster(cluster_id, heritage, level=level)
+    cluster.token("once", invitation=Invitation(max_uses=1))
+    cluster.token("revoked", invitation=Invitation(for_servers=True))
+    for name in ("app", "leaked"):
+        cluster.token(name)
+    for name in ("honest", "stolen"):
+        cluster.admit(name)
+    cluster.register("printer")
+    cluster.ok(op("set", b"key", b"value"))
+    return cluster
+
+
+@FORMATS
+@pytest.mark.parametrize("has_secrets", [True, False])
+async def test_the_same_cluster_gets_its_data_and_nothing_that_was_revoked(
+    in_consuls_format: bool, has_secrets: bool, caplog: pytest.LogCaptureFixture
+) -> None:
+    cluster = lived()
+    cluster.ok(session(ID_1, "stolen"))
+    cluster.ok(op("lock", b"lock", session=ID_1))
+    file = cluster.backup(in_consuls_format=in_consuls_format, has_secrets=has_secrets)
+    cluster.admit("newer", "once")
+    cluster.agent("honest", "10.0.0.2")
+    cluster.remove("stolen")
+    cluster.token("admin", MANAGEMENT_POLICY)
+    cluster.token("since")
+    cluster.delete("first-a", "revoked", "leaked")
+    cluster.ok(op("delete", b"key"))
+    cluster.deregister("printer")
+    member, bootstrap = cluster.access.member("newer"), cluster.access.bootstraps.values()
+
+    with caplog.at_level(logging.INFO):
+        restored = await cluster.restore(file)
+    assert (cluster.key(b"key").value, cluster.key(b"lock").session) == (b"value", "")
+    assert (cluster.members(), cluster.tokens()) == ({"honest", "newer"}, {"admin", "app", "once"})
+    assert cluster.nodes() == {"honest", "newer", "printer"}
+    assert (cluster.node("honest").address, cluster.check("newer", SERF_HEALTH).status) == ("10.0.0.2", HealthStatus.PASSING)
+    assert [each.id for each in cluster.state.store.services] == ["on-honest"]
+    assert (cluster.access.heritage, cluster.access.bootstraps.values()) == (OURS, bootstrap)
+    cluster.ok(NoteMember(member.accessor_id, member.create_index, Membership()))
+    assert "used up" in str(cluster.refusal(AdmitNode(Token("x", "y"), "once")))
+    assert changes(restored) == {"since": "goes"} | dict.fromkeys(("first-a", "leaked", "revoked", "stolen"), "stays deleted")
+    assert restored.tokens[0].is_management
+    assert restored.warnings == ("Ordinary tokens that stay deleted: 1. To bring them back, add -revive-tokens",)
+    assert {vars(line).get("accessor") for line in caplog.records} >= {"first-a", "leaked", "since"}
+    assert "secret of" not in f"{restored}{[vars(line) for line in caplog.records]}"
+
+
+async def test_only_ordinary_tokens_are_revived() -> None:
+    cluster = lived()
+    cluster.role("bosses", MANAGEMENT_POLICY)
+    cluster.role("promoted")
+    cluster.policy("p")
+    cluster.role("workers", "p")
+    for name in ("bosses", "promoted", "workers"):
+        cluster.token(f"of-{name}", roles=[name])
+    file = cluster.backup()
+    cluster.role("promoted", MANAGEMENT_POLICY)
+    cluster.remove("stolen")
+    cluster.delete("first-a", "revoked", "of-bosses", "of-promoted", "of-workers")
+    cluster.delete("workers", kind=AccessKind.ROLE)
+    cluster.delete("p", kind=AccessKind.POLICY)
+    restored = await cluster.restore(file, revives_tokens=True)
+    assert (cluster.members(), cluster.tokens()) == ({"honest"}, {"app", "leaked", "once", "of-workers"})
+    assert (cluster.rules("of-workers"), changes(restored)["of-workers"]) == ({'operator = "write"'}, "comes")
+
+
+TAKINGS: dict[str, Callable[[Cluster], None]] = {
+    "the links are removed": lambda cluster: cluster.token("t"),
+    "the rules are changed": lambda cluster: cluster.policy("p", 'operator = "read"'),
+    "the policy is deleted": lambda cluster: cluster.delete("p", kind=AccessKind.POLICY),
+    "the role is deleted": lambda cluster: cluster.delete("r", kind=AccessKind.ROLE),
+    "the role is emptied": lambda cluster: cluster.role("r"),
+    "a new policy denies": lambda cluster: (cluster.policy("no", 'operator = "deny"'), cluster.role("r", "p", "no"))[0],
+}
+
+
+@pytest.mark.parametrize("revives", [False, True])
+@pytest.mark.parametrize("taking", TAKINGS)
+async def test_a_token_regains_no_right(taking: str, revives: bool) -> None:
+    cluster = Cluster("a")
+    cluster.policy("p")
+    cluster.role("r", "p")
+    cluster.token("t", roles=["r"])
+    cluster.token("direct", "p")
+    cluster.token(ANONYMOUS_TOKEN, "p", secret_id="")
+    file, old = cluster.backup(), cluster.rules("t")
+    TAKINGS[taking](cluster)
+    cluster.token(ANONYMOUS_TOKEN, secret_id="")
+    rights = {name: cluster.rules(name) for name in ("t", "direct", ANONYMOUS_TOKEN)}
+    assert rights["t"] != old
+    await cluster.restore(file, revives_tokens=revives)
+    assert {name: cluster.rules(name) for name in rights} == rights
+    assert "p" in cluster.access.policies
+
+
+async def test_a_secret_regains_no_right_under_its_old_accessor() -> None:
+    cluster = Cluster("a")
+    cluster.policy("p")
+    cluster.token("old", "p", secret_id="same")
+    file = cluster.backup()
+    cluster.delete("old")
+    cluster.token("new", secret_id="same")
+    await cluster.restore(file, revives_tokens=True)
+    assert cluster.tokens() == {"first-a", "new"}
+
+
+async def test_a_way_to_log_in_that_was_closed_stays_closed_and_is_named() -> None:
+    cluster = Cluster("a")
+    for name in ("gone", "kept"):
+        cluster.ok(SetAccess(AuthMethod(name, "jwt")))
+    cluster.ok(SetAccess(BindingRule("rule", "kept", "role", "bosses"), create=True))
+    file = cluster.backup(in_consuls_format=False)
+    cluster.delete("gone", kind=AccessKind.AUTH_METHOD)
+    cluster.ok(SetAccess(BindingRule("rule", "kept", "role", "workers")))
+    restored = await cluster.restore(file)
+    assert (cluster.access.auth_methods.keys(), [each.bind_name for each in cluster.access.binding_rules]) == (["kept"], ["workers"])
+    assert [each.name for each in restored.findings if not each.is_kept] == ["gone", "rule"]
+
+
+@FORMATS
+async def test_a_cluster_that_has_lost_its_log_gets_the_members_once(in_consuls_format: bool) -> None:
+    old = lived("b", replace(OURS, ancestors=("a",)))
+    file = old.backup(in_consuls_format=in_consuls_format)
+    new = Cluster("c", replace(OURS, authority="rotated", former_authorities=("ours",)))
+    new.admit("server")
+    new.later_s = 1000
+    restored = await new.restore(file)
+    assert (new.members(), new.nodes()) == ({"server", "honest", "stolen"}, {"server", "honest", "stolen", "printer"})
+    assert new.tokens() == {"first-c"} | old.tokens()
+    assert new.access.member("honest").membership == Membership(seen_ns=new.state.time_ns)
+    assert (new.access.heritage.authority, new.access.heritage.ancestors) == ("rotated", ("a", "b"))
+    assert (changes(restored)["app"], "log was lost" in restored.warnings[0]) == ("comes", True)
+
+    new.ok(SetSecrets(replace(OURS, epoch=2)))  # decided before the restore
+    new.remove("stolen")
+    new.delete("first-b")
+    for again in (file, lived("a").backup()):
+        await new.restore(again)
+        assert ("stolen" in new.members() | new.nodes(), {"first-a", "first-b"} & new.tokens()) == (False, set())
+
+
+@pytest.mark.parametrize(("has_secrets", "warning"), [(True, "another authority"), (False, "counts as that of another cluster")])
+async def test_another_cluster_brings_its_tokens_and_no_member(has_secrets: bool, warning: str) -> None:
+    other = lived("x", THEIRS)
+    other.policy("theirs", 'acl = "read"', name="ops")
+    other.token("app", "theirs")
+    other.token(ANONYMOUS_TOKEN, "theirs", secret_id="")
+    cluster = Cluster("a")
+    cluster.admit("honest", machine="another")
+    cluster.policy("mine", 'acl = "write"', name="ops")
+    cluster.role("r", "mine")
+    cluster.token("caller", roles=["r"])
+    cluster.token("bystander")
+    restored = await cluster.restore(other.backup(has_secrets=has_secrets), caller="caller")
+    assert (cluster.members(), cluster.tokens()) == ({"honest"}, {"first-a", "caller", "first-x", "app", "leaked"})
+    assert (cluster.nodes(), cluster.state.store.services.values(), cluster.access.heritage) == ({"honest", "printer"}, [], OURS)
+    assert [cluster.rules(name) for name in ("caller", "app", ANONYMOUS_TOKEN)] == [{'acl = "write"'}, {'acl = "read"'}, {'acl = "read"'}]
+    assert (cluster.access.policies.find("ops").id, cluster.access.policies.find("ops-theirs").id) == ("mine", "theirs")
+    assert "it is now ops-theirs" in restored.findings[0].problem
+    assert changes(restored) == {"first-x": "comes", "app": "comes", "leaked": "comes", "bystander": "goes"}
+    assert (warning in restored.warnings[0], "management tokens of the file" in restored.warnings[1]) == (True, True)
+
+
+async def test_a_file_without_access_control_leaves_the_bootstrap_closed() -> None:
+    open_cluster = Cluster("x", None)
+    open_cluster.agent("web")
+    cluster = Cluster("a")
+    await cluster.restore(open_cluster.backup())
+    assert isinstance(cluster.refusal(BeginAccess(Token("thief", "secret"))), PermissionDenied)
+    assert (cluster.tokens(), ANONYMOUS_TOKEN in cluster.access.tokens, cluster.nodes()) == ({"first-a"}, True, set())
+    assert any('acl = "write"' in rules for rules in cluster.rules("first-a"))
+
+
+async def test_the_last_part_decides_also_after_a_snapshot_of_raft() -> None:
+    states = []
+    for is_reloaded in (False, True):
+        cluster = lived()
+        cluster.admit("replaced")
+        file = cluster.backup()
+
+        def meanwhile(cluster: Cluster = cluster, is_reloaded: bool = is_reloaded) -> None:
+            cluster.remove("stolen")
+            cluster.remove("replaced")
+            cluster.admit("replaced", machine="new")
+            cluster.deregister("replaced")
+            cluster.admit("newer")
+            if is_reloaded:
+                cluster.state = load(save(cluster.state))
+
+        await cluster.restore(file, meanwhile)
+        assert (cluster.members(), cluster.nodes()) == ({"honest", "newer", "replaced"}, {"honest", "newer", "printer"})
+        states.append(save(cluster.state))
+    assert states[0] == states[1]
+
+
+async def test_with_an_older_server_the_restore_is_as_before_and_says_what_it_revives() -> None:
+    cluster = lived(level=3)
+    file = cluster.backup()
+    cluster.remove("stolen")
+    cluster.admit("newer")
+    restored = await cluster.restore(file)
+    assert (cluster.members(), changes(restored)) == ({"honest", "stolen"}, {"stolen": "comes", "newer": "goes"})
+    assert "1 that this cluster did not have are valid, also revoked ones, and 1 are gone" in restored.warnings[0]
+
+
+@FORMATS
+async def test_a_membership_needs_level_4_and_a_cluster_without_admission_takes_every_token(in_consuls_format: bool) -> None:
+    saved = lived()
+    file = saved.backup(in_consuls_format=in_consuls_format)
+    for older in (Cluster("b", level=3), Cluster("b", None, level=3)):
+        with pytest.raises(Unsupported):
+            await older.restore(file)
+    plain = Cluster("b", None)
+    restored = await plain.restore(file)
+    assert (plain.tokens(), restored.tokens) == (saved.tokens(), ())
+    assert plain.access.member("stolen").membership == saved.access.member("stolen").membership
+
+
+async def test_the_answer_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(restore_upload, "MAX_ANSWERED", 2)
+    restored = await Cluster("b").restore(lived().backup())
+    assert ([each.accessor_id for each in restored.tokens], restored.unlisted_tokens) == (["first-a", "app"], 5)
