@@ -28,7 +28,7 @@ _PLACEHOLDERS = {
     Kind.TARGETS: "address",
 }
 
-_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* grpc-addr metrics-addr log-* syslog pid-file"
+_OF_ALL: Final = "config-* hcl auto-reload-config data-dir init invite* backup-key-file grpc-addr metrics-addr log-* syslog pid-file"
 _OF_ROLE: Final = {
     "gossip": "node* datacenter server server-port bootstrap* retry-* join* rejoin bind advertise* serf-* encrypt *-keyring-file init-from",
     "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",

@@ -408,6 +408,7 @@ class Admission(Group, frozen=True):
     """A backup."""
     invite: str
     """Also the content of ``invite_file``."""
+    backup_key_file: str
     certificate_lifetime_s: float
     credential_lifetime_s: float
     dns_san: tuple[str, ...]

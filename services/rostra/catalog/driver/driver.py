@@ -85,6 +85,8 @@ class CatalogDriver:
         self.cluster_id = ""
         self.attached = False
         self.caught_up = False
+        self.awaits_restore = False
+        """The state is still to be restored from a backup, so it does not count as caught up."""
         self._consensus = consensus
         self._primary = primary
         self._command_of = command_of
@@ -105,7 +107,7 @@ class CatalogDriver:
         """Whether the state has caught up with the log at least once. ``commit_index`` is the last one reported by consensus."""
         if not self.caught_up and self.attached and commit_index is not None:
             self.caught_up = self.state.applied_index >= commit_index
-        return self.caught_up
+        return self.caught_up and not self.awaits_restore
 
     async def run(self) -> None:
         """Runs until cancelled: attaches to consensus, again after each break."""

@@ -29,6 +29,7 @@ from rostra.errors import NotReady, NotServed, PermissionDenied
 
 log = logging.getLogger("rostra.access")
 
+RESTORING: Final = "the server is still restoring the backup of -init-from"
 MAX_CALLERS: Final = 65_536
 """Most tokens whose callers are kept until a record of access control changes."""
 
@@ -80,6 +81,8 @@ class AccessControl:
         self.is_on = settings is not None
         self.refusal = ""
         """Why every request is refused; empty if they are not."""
+        self.awaits_restore = False
+        """No token is known yet, because the state is still to be restored from a backup. Set it only before the first request."""
         self.key_list_policy = settings is not None and settings.key_list_policy
         self._state = state
         self._catch_up = catch_up
@@ -107,6 +110,8 @@ class AccessControl:
             return found
         if self.refusal:
             raise NotServed(self.refusal)
+        if self.awaits_restore:
+            raise NotReady(RESTORING)
         if self._resolve(secret) is None:
             await self._catch_up()
         while (resolved := self._resolve(secret)) is not None:
@@ -133,7 +138,7 @@ class AccessControl:
         if known is not None and (not known[1] or self.clock_ns() < known[1]):
             return known[0]
         token = self._valid(digest(secret or ANONYMOUS_SECRET))
-        if token is None:
+        if token is None or self.awaits_restore:
             return None
         permissions = self._permissions.get(token.links)
         if permissions is None:

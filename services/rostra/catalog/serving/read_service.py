@@ -6,12 +6,13 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from rostra.catalog.serving.access_control import RESTORING
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.access.caller import Caller
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
-from rostra.errors import Unavailable
+from rostra.errors import NotReady, Unavailable
 from rostra.v1 import common_pb2
 
 DEFAULT_WAIT_S: Final = 300.0
@@ -35,6 +36,8 @@ class FreshReads:
             await self._reads.wait_until_fresh(consistency, timeout_s, read_index)
         if not self._driver.cluster_id:
             raise Unavailable("the catalog has not been loaded yet")
+        if self._driver.awaits_restore:
+            raise NotReady(RESTORING)
 
     async def caller(self, header: common_pb2.RequestHeader, consistency: Consistency = Consistency.DEFAULT) -> Caller:
         """Who the request acts for. By default, a right that was granted or revoked through any server counts at once."""

@@ -32,6 +32,8 @@ ADMISSION = (
         field="admission.init_from"),
     Key(WORKS, "invite", STRING, "", "Join the cluster that has printed this with rostra invite. No effect at later starts.",
         flags=("invite",), field="admission.invite", secret=True),
+    Key(WORKS, "backup_key_file", STRING, "", "File with the key of a sealed backup, for init_from.", flags=("backup-key-file",),
+        field="admission.backup_key_file"),
     Key(WORKS, "invite_file", STRING, "", "File with the invitation.", flags=("invite-file",)),
     Key(WORKS, "certificate_lifetime", Kind.DURATION, 72 * 3600.0, "How long the certificates last that this server issues. Each is "
         "renewed after half of it.", field="admission.certificate_lifetime_s", minimum=10.0, maximum=3650 * 86400.0),
