@@ -23,6 +23,7 @@ from rostra.catalog.admission.roll_call import RollCall
 from rostra.catalog.admission.secrets import SecretsKeeper, SecretsSettings
 from rostra.catalog.admission.servicer import SecretsServicer
 from rostra.catalog.backup.announcer import announce
+from rostra.catalog.backup.first_restore import FirstBackup, FirstRestore
 from rostra.catalog.backup.servicer import SnapshotServicer
 from rostra.catalog.cluster.admitted import fits, is_admitted_server
 from rostra.catalog.cluster.autopilot import Autopilot
@@ -121,6 +122,8 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     """None: this server was neither started with ``-init`` nor invited."""
     secrets: SecretsSettings | None = None
     """Only with ``admission``."""
+    first_backup: FirstBackup | None = None
+    """A file that is restored before the catalog serves, and is then deleted."""
     backups: BackupSettings | None = None
     """None: this server makes no scheduled backups."""
     seal_to: str = ""
@@ -157,6 +160,7 @@ class CatalogRole:
         self._build_parts()
         self._build_subjects()
         self._build_access()
+        self._first_restore = FirstRestore(self._parts, settings.first_backup) if settings.first_backup is not None else None
 
     def _build_state_machine(self) -> None:
         consensus, hold_s, rng = self._consensus, self._settings.hold_s, self._rng
@@ -333,6 +337,8 @@ class CatalogRole:
                 tasks.create_task(self._say_alive(), name="catalog: still here")
                 tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.tell_datacenters), name="catalog: datacenters")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
+                if self._first_restore is not None:
+                    tasks.create_task(self._first_restore.run(), name="catalog: first restore")
                 if self._audit_file is not None:
                     tasks.create_task(self._audit_file.run(), name="catalog: audit log")
                 if self.agreement is not None:

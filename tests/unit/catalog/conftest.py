@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.admission.admissions import AdmissionSettings
 from rostra.catalog.admission.secrets import SecretsSettings
+from rostra.catalog.backup.first_restore import FirstBackup
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.audit_file import AuditSettings
@@ -57,6 +58,7 @@ class World:
         self, access: AccessSettings | None = None, audit: AuditSettings | None = None, admission: AdmissionSettings | None = None
     ) -> None:
         self.admission = admission
+        self.first_backup: FirstBackup | None = None
         self.access_settings = access
         self.audit_settings = audit
         self.consensus = FakeConsensus()
@@ -82,6 +84,7 @@ class World:
         )
         if self.admission is not None:
             settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0))
+        settings = replace(settings, first_backup=self.first_backup)
         self.role = CatalogRole(identity, consensus, gossip, settings, rng=random.Random(1))
         if isinstance(channel, InProcessChannel):
             self.role.reads._consensus.read_index_at_once = self.consensus.read_index_at_once

@@ -6,6 +6,7 @@
 ``servers``  finds the admission ports of the hosts of ``-retry-join``
 ``exchange`` the messages of the admission port, and its client
 ``port``     the listener of a server, which takes callers without a certificate
+``from_backup`` copies the backup of ``-init-from``, and takes its secrets
 ``office``   answers its requests
 ``renewal``  renews the certificate while the node runs
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when

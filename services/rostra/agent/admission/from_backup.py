@@ -1,29 +1,108 @@
-"""``-init-from BACKUP``: begins a cluster with the secrets and the catalog of a backup."""
+"""``-init-from BACKUP``: begins a cluster with the secrets and the catalog of a backup.
+
+The first start copies the plain file into the data folder, before it writes ``node.json``. The catalog restores that copy
+(``rostra.catalog.backup.first_restore``). So a later start needs neither the source nor its key, and restores the same file.
+"""
 
 from __future__ import annotations
 
-from functools import partial
+import logging
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
 
-from rostra.agent.config import Loaded
-from rostra.common.backup.archive import ArchiveReader
+from rostra.agent.config import Loaded, Settings
+from rostra.agent.tls.authority import fingerprint
+from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.backup.archive import ArchiveReader, Meta
+from rostra.common.durable import changing_folder, make_folder
 from rostra.common.model.admission import Heritage
 from rostra.errors import RostraError
 
+log = logging.getLogger("rostra.agent")
+
+COPY: Final = "init-from.snap"
+PROGRESS_EVERY_S: Final = 5.0
+
 
 def secrets_in_backup(loaded: Loaded) -> tuple[Heritage, str]:
-    """The keys in a backup, and its datacenter. The whole file is verified."""
-    settings, reader = loaded.settings, ArchiveReader()
+    """Copies and verifies the whole backup. Returns its secrets and its datacenter."""
+    from rostra.common.backup.sources import open_backup  # only this start pays for it
+
+    admission = loaded.settings.admission
+    copy = _copy_of(loaded.settings)
+    draft = copy.with_suffix(".new")
+    make_folder(copy.parent)
     try:
-        with open(settings.admission.init_from, "rb") as file:
-            for data in iter(partial(file.read, 1 << 16), b""):
-                for _ in reader.feed(data):
-                    pass
-        meta, _ = reader.finish()
-    except RostraError as error:
-        raise RostraError(f"-init-from {settings.admission.init_from}: {error}") from None
+        with open_backup(admission.init_from, admission.backup_key_file) as (name, parts):
+            log.info("reading the backup", extra={"file": name})
+            meta = _store(parts, draft)
+        heritage = _checked(meta, loaded)
+        with changing_folder(copy.parent):
+            draft.replace(copy)
+    except (RostraError, OSError) as error:
+        raise RostraError(f"-init-from {admission.init_from}: {error}") from None
+    finally:
+        draft.unlink(missing_ok=True)
+    log.info("the backup is verified", extra={"file": name, "saved": meta.time, "cluster": meta.cluster, "index": meta.index})
+    return heritage, meta.datacenter
+
+
+def waiting_backup(settings: Settings) -> tuple[Path, str] | None:
+    """The copy that the catalog has still to restore, and the ID of its cluster. Deletes a copy that is left from a failed start, if the
+    server has begun in another way afterwards."""
+    copy, papers = _copy_of(settings), AdmissionFolder(settings.server.data_dir).read_papers()
+    if papers is None or not copy.exists():
+        return None
+    meta = _description(copy)
+    saved = meta.heritage
+    if papers.is_first and isinstance(saved, Heritage) and fingerprint(saved.authority.encode()) == papers.fingerprint:
+        return copy, meta.cluster
+    copy.unlink()
+    return None
+
+
+def _copy_of(settings: Settings) -> Path:
+    return AdmissionFolder(settings.server.data_dir).path / COPY
+
+
+def _store(parts: Iterator[bytes], path: Path) -> Meta:
+    reader, due = ArchiveReader(), time.monotonic() + PROGRESS_EVERY_S
+    with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+        for data in parts:
+            for _ in reader.feed(data):
+                pass
+            file.write(data)
+            if time.monotonic() >= due:
+                log.info("still reading the backup", extra={"bytes": file.tell()})
+                due = time.monotonic() + PROGRESS_EVERY_S
+        file.flush()
+        os.fsync(file.fileno())
+    return reader.finish()[0]
+
+
+def _checked(meta: Meta, loaded: Loaded) -> Heritage:
     if not isinstance(meta.heritage, Heritage):
-        raise RostraError(f"-init-from {settings.admission.init_from}: the backup has no authority: its cluster did not begin with -init")
+        raise RostraError(
+            "the backup has no authority. If its cluster seals its backups, take a sealed one. Otherwise begin a new cluster, and "
+            "run rostra snapshot restore there"
+        )
     for path, saved in (("datacenter", meta.datacenter), ("domain", meta.heritage.domain)):
         if loaded.origins[path] not in ("default", "admission") and loaded.values[path] != saved:
-            raise RostraError(f"-init-from {settings.admission.init_from}: the backup has the {path} {saved}: leave {path} out")
-    return meta.heritage, meta.datacenter
+            raise RostraError(f"the backup has the {path} {saved}: leave {path} out")
+    return meta.heritage
+
+
+def _description(path: Path) -> Meta:
+    """rostra begins a file with it."""
+    reader = ArchiveReader()
+    try:
+        with path.open("rb") as file:
+            while reader.meta is None and (data := file.read(1 << 12)):
+                for _ in reader.feed(data):
+                    pass
+        return reader.meta or reader.finish()[0]
+    except RostraError as error:
+        raise RostraError(f"-init-from: {path}: {error}: start again with an empty data folder") from None

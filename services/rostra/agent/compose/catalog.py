@@ -7,6 +7,7 @@ from typing import Final
 
 from rostra.agent.assembly import Assembly
 from rostra.agent.config.settings import Audit
+from rostra.catalog.backup.first_restore import FirstBackup
 from rostra.catalog.role import BackupSettings, CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings, ReplicaSettings
 from rostra.catalog.serving.audit_file import AuditSettings
@@ -64,7 +65,18 @@ def _settings(assembly: Assembly) -> CatalogSettings:
         audit=_audit_settings(assembly.settings.audit),
         value_bytes=lambda: max(assembly.value_bytes, SMALL_VALUE_BYTES),  # a lower limit is only for HTTP at this agent
         node_enforces=assembly.node_enforces,
+        first_backup=_first_backup(assembly),
     )
+
+
+def _first_backup(assembly: Assembly) -> FirstBackup | None:
+    """The backup of ``-init-from``, until it is restored."""
+    if not assembly.settings.admission.is_on or assembly.settings.roles.observer:
+        return None
+    from rostra.agent.admission.from_backup import waiting_backup
+
+    waiting = waiting_backup(assembly.settings)
+    return None if waiting is None else FirstBackup(*waiting)
 
 
 def _access_settings(assembly: Assembly) -> AccessSettings | None:

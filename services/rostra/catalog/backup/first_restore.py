@@ -1,0 +1,96 @@
+"""Restores the backup of ``-init-from`` before the catalog serves or saves.
+
+The copy of the file is the only note that this is still to do, and it is deleted last. The restore adds the cluster of the file to the
+ancestors in the log. So a start that finds the copy knows whether only the deletion is missing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from collections.abc import AsyncIterator
+from contextlib import aclosing
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.store.access_tables import ONLY
+from rostra.common.backup.records import RestoreProgress
+from rostra.common.durable import changing_folder
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import ACCESS_TOPIC
+from rostra.errors import BadRequest, RostraError
+
+log = logging.getLogger("rostra.catalog")
+
+PIECE_BYTES: Final = 1 << 20
+TRY_AGAIN_S: Final = 1.0
+PROGRESS_EVERY_S: Final = 5.0
+
+
+class FirstBackup(NamedTuple):
+    """The copy, and the ID of the cluster that saved it."""
+
+    file: Path
+    cluster: str
+
+
+class FirstRestore:
+    """From the constructor call until the end of ``run``, the catalog is not ready."""
+
+    def __init__(self, parts: CatalogParts, backup: FirstBackup) -> None:
+        self._parts = parts
+        self._file, self._cluster = backup
+        self._logged_at = 0.0
+        parts.driver.awaits_restore = parts.access.awaits_restore = True
+
+    async def run(self) -> None:
+        """Raises ``RostraError`` if another attempt cannot help."""
+        log.info("the catalog serves nothing until the backup is restored", extra={"file": self._file})
+        logged = ""
+        while True:
+            try:
+                await self._restore()
+                await asyncio.to_thread(self._delete)
+                break
+            except (BadRequest, OSError) as error:
+                raise RostraError(f"-init-from: {self._file} cannot be restored: {error}") from None
+            except RostraError as error:
+                if str(error) != logged:
+                    log.warning("the backup is not restored yet: trying again", extra={"reason": (logged := str(error))})
+                await asyncio.sleep(TRY_AGAIN_S)
+        self._parts.driver.awaits_restore = self._parts.access.awaits_restore = False
+        log.info("the catalog has the backup, and serves")
+
+    async def _restore(self) -> None:
+        from rostra.catalog.backup.restore_upload import admitting_of, restore  # only a restore pays for it
+
+        parts, driver = self._parts, self._parts.driver
+        await parts.reads.wait_until_fresh(Consistency.DEFAULT)
+        # The token of admin.env must exist first: the file closes the bootstrap.
+        while (heritage := driver.state.store.access.heritage) is None or ONLY not in driver.state.store.access.bootstraps:
+            await driver.publications.changed((ACCESS_TOPIC,))
+        if self._cluster in heritage.ancestors:
+            return
+        async with aclosing(restore(self._chunks(), lambda: driver.state, parts.writes.write, admitting_of(parts))) as steps:
+            async for step in steps:
+                if isinstance(step, RestoreProgress):
+                    self._show("restoring", step.done_bytes, step.total_bytes)
+
+    async def _chunks(self) -> AsyncIterator[bytes]:
+        with await asyncio.to_thread(self._file.open, "rb") as file:
+            done, size = 0, os.fstat(file.fileno()).st_size
+            while data := await asyncio.to_thread(file.read, PIECE_BYTES):
+                self._show("checking", done, size)
+                done += len(data)
+                yield data
+
+    def _show(self, step: str, done: int, total: int) -> None:
+        if not done or asyncio.get_running_loop().time() >= self._logged_at + PROGRESS_EVERY_S:
+            self._logged_at = asyncio.get_running_loop().time()
+            log.info("progress of the first restore", extra={"step": step, "percent": 100 * done // max(total, 1)})
+
+    def _delete(self) -> None:
+        with changing_folder(self._file.parent):
+            self._file.unlink()

@@ -1,0 +1,67 @@
+"""What ``-init-from BACKUP`` leaves in the data folder before the roles start."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from rostra.agent.admission.from_backup import secrets_in_backup, waiting_backup
+from rostra.agent.admission.keys import new_authority
+from rostra.agent.config import Loaded, load
+from rostra.agent.tls.authority import fingerprint
+from rostra.catalog.backup.backup import Backup
+from rostra.catalog.core.state import CatalogState
+from rostra.common.admission.folder import AdmissionFolder, Papers
+from rostra.common.backup.seal import new_key, seal
+from rostra.common.model.admission import Heritage
+from rostra.errors import RostraError
+
+AUTHORITY = new_authority()
+HERITAGE = Heritage(AUTHORITY.certificate.decode(), AUTHORITY.key.decode(), (bytes(32),), "consul.", epoch=7, ancestors=("older",))
+FILE = b"".join(Backup(CatalogState(), "lost", "east", in_consuls_format=True, heritage=HERITAGE).file())
+
+
+def starting(folder: Path, file: bytes, *flags: str, **env: str) -> Loaded:
+    (folder / "last.snap").write_bytes(file)
+    return load(["-server", "-init", "-bind=127.0.0.1", f"-init-from={folder}/last.snap", f"-data-dir={folder}/data", *flags], env)
+
+
+def test_a_sealed_backup_is_copied_as_a_plain_one_that_only_its_owner_reads(tmp_path: Path) -> None:
+    private, public = sorted(new_key())
+    (key := tmp_path / "backup.key").write_text(private)
+    sealed = b"".join(seal([FILE], public))
+    with pytest.raises(RostraError, match="-backup-key-file"):
+        secrets_in_backup(starting(tmp_path, sealed))
+    for loaded in (starting(tmp_path, sealed, f"-backup-key-file={key}"), starting(tmp_path, sealed, ROSTRA_BACKUP_KEY_FILE=str(key))):
+        assert secrets_in_backup(loaded) == (HERITAGE, "east")
+        (copy,) = (tmp_path / "data" / "admission").iterdir()
+        assert (copy.read_bytes(), copy.stat().st_mode & 0o077) == (FILE, 0)
+
+
+@pytest.mark.parametrize(
+    ("file", "flags", "problem"),
+    [
+        (FILE[:-20], (), "the snapshot"),
+        (b"".join(Backup(CatalogState(), "open", "east").file()), (), "has no authority"),
+        (FILE, ("-datacenter=west",), "has the datacenter east"),
+    ],
+    ids=["cut off", "no secrets", "datacenter"],
+)
+def test_a_refused_backup_leaves_nothing(file: bytes, flags: tuple[str, ...], problem: str, tmp_path: Path) -> None:
+    with pytest.raises(RostraError, match=f"-init-from .*last.snap: .*{problem}"):
+        secrets_in_backup(starting(tmp_path, file, *flags))
+    assert list((tmp_path / "data" / "admission").iterdir()) == []
+
+
+@pytest.mark.parametrize("begun", ["from the backup", "with -init", "with an invitation"])
+def test_only_the_server_that_has_begun_from_a_copy_restores_it(begun: str, tmp_path: Path) -> None:
+    loaded, folder = starting(tmp_path, FILE), AdmissionFolder(tmp_path / "data")
+    secrets_in_backup(loaded)
+    (copy,) = folder.path.iterdir()
+    own = b"another" if begun == "with -init" else fingerprint(AUTHORITY.certificate)
+    is_first = begun != "with an invitation"
+    folder.write_papers(
+        Papers(node="n", datacenter="east", domain="consul.", is_server=True, is_first=is_first, fingerprint=own, token="t")
+    )
+    assert (waiting_backup(loaded.settings), copy.exists()) == (((copy, "lost"), True) if begun == "from the backup" else (None, False))
