@@ -10,14 +10,14 @@ import pytest
 from rostra.catalog.backup.first_restore import FirstBackup
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.read_service import FreshReads
-from rostra.common.model.access import BeginAccess, SetAccess, Token
+from rostra.common.model.access import BeginAccess, SetAccess, SetSecrets, Token
 from rostra.common.model.consistency import Consistency
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import NotReady
 from tests.support.waiting import until
 
 from ..conftest import ADMISSION, World, stop
-from ..helpers import ID_1, ID_2, ID_3, member
+from ..helpers import ID_1, ID_2, ID_3
 from .test_restore_trust import lived
 
 FIRST_TOKEN = BeginAccess(Token(ID_1, ID_2), configured=True)
@@ -29,8 +29,8 @@ async def started(file: Path, content: bytes) -> World:
     world = World(AccessSettings(check_rules=lambda text: ()), admission=ADMISSION)
     world.first_backup = FirstBackup(file, "lost")
     world.start(InProcessChannel(world.handlers))
-    world.gossip.change(member("issuer", server=True, admit="8303:"))
-    await world.until(lambda: world.role.driver.caught_up and world.role.driver.state.store.access.heritage is not None)
+    await world.until(lambda: world.role.driver.attached)
+    await world.role.writes.write(SetSecrets(ADMISSION.heritage()))
     return world
 
 
