@@ -511,6 +511,7 @@ class SmallSnapshots:
     def __init__(self) -> None:
         self.file = b"the file"
         self.restored = b""
+        self.revives_tokens = False
         self.result: Restored | RostraError = Restored(8)
         self.in_consuls_format = False
         self.consistency = Consistency.DEFAULT
@@ -530,7 +531,10 @@ class SmallSnapshots:
             if self.error is not None:
                 raise self.error
 
-    async def restore(self, chunks: AsyncIterator[bytes], datacenter: str = "") -> AsyncIterator[RestoreProgress | Restored]:
+    async def restore(
+        self, chunks: AsyncIterator[bytes], datacenter: str = "", *, revives_tokens: bool
+    ) -> AsyncIterator[RestoreProgress | Restored]:
+        self.revives_tokens = revives_tokens
         if datacenter:
             raise NoPath
         held = bytearray()

@@ -9,7 +9,7 @@ import random
 import pytest
 
 from rostra.common.backup.archive import BadSnapshot
-from rostra.common.backup.records import Finding, Restored
+from rostra.common.backup.records import Finding, Restored, TokenChange
 from rostra.common.model.consistency import Consistency
 from rostra.errors import Unavailable
 from rostra.gateway.settings import GatewaySettings, Limits
@@ -49,7 +49,7 @@ async def test_the_format_is_consuls_but_for_the_released_command(world: World, 
 async def test_a_restore_answers_with_what_it_skipped_and_with_its_progress_if_asked(world: World) -> None:
     world.snapshots.result = Restored(8, (Finding("intention", "a => b", "no mesh"),))
     found = {"Kind": "intention", "Name": "a => b", "Problem": "no mesh", "IsKept": False, "IsInternal": False}
-    restored = {"Index": 8, "Findings": [found], "Unlisted": 0, "Warnings": []}
+    restored = {"Index": 8, "Findings": [found], "Unlisted": 0, "Warnings": [], "Tokens": [], "UnlistedTokens": 0}
     assert json.loads((await world.put("/v1/snapshot", b"x")).body) == restored
     progress = {"Progress": {"DoneBytes": 0, "TotalBytes": 10}}
     assert [*map(json.loads, (await world.put("/v1/snapshot?progress", b"x")).body.splitlines())] == [progress, {"Restored": restored}]
@@ -57,6 +57,14 @@ async def test_a_restore_answers_with_what_it_skipped_and_with_its_progress_if_a
     assert [*map(json.loads, (await world.put("/v1/snapshot?progress", b"x")).body.splitlines())] == [progress, {"Error": "lost"}]
     world.snapshots.error = BadSnapshot("damaged")
     assert (await world.put("/v1/snapshot?progress", b"x")).status == 400
+
+
+async def test_tokens_are_revived_only_if_asked_and_are_named(world: World) -> None:
+    world.snapshots.result = Restored(8, tokens=(TokenChange("id", "app", "comes"),))
+    for query, revives in (("", False), ("?revive-tokens", True), ("?revive-tokens=false", False)):
+        (token,) = json.loads((await world.put(f"/v1/snapshot{query}", b"x")).body)["Tokens"]
+        assert (token["AccessorID"], token["Change"], world.snapshots.revives_tokens) == ("id", "comes", revives)
+    assert (await world.put("/v1/snapshot?revive-tokens=no", b"x")).status == 400
 
 
 async def test_a_file_that_is_cut_short_does_not_look_whole(world: World) -> None:
