@@ -11,6 +11,7 @@ from rostra.common.backup.sources import open_backup
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.keys import KeyValue
 from tests.process.admission.machines import SOON_S, Machine, site_in
+from tests.process.admission.test_init import init, token_in
 from tests.support.waiting import eventually
 
 
@@ -58,7 +59,7 @@ def test_a_restore_keeps_a_newer_client_and_revives_nothing(tmp_path: Path) -> N
         client.serves()
 
         assert "(leaked) comes" in client.run("snapshot", "restore", "-revive-tokens", file).stderr
-        assert is_valid(server, leaked["SecretID"])
+        assert (is_valid(server, leaked["SecretID"]), is_valid(server, first["SecretID"])) == (True, False)
         assert "used up" in site.machine("second").start(f"-invite={invitation}").refusal()
 
 
@@ -77,7 +78,7 @@ def test_init_from_restores_before_it_serves_or_saves_and_finishes_after_a_crash
         old.destroy()
 
         new, old.name = old, "new"  # at the address that the client knows
-        new.start("-server", "-init", f"-init-from={folder}")
+        new.start(f"-init-from={folder}")
         new.processes[-1].wait_for_line("restoring a backup", SOON_S)
         new.kill()
         assert str(folder / "last.snap") in new.output
@@ -108,6 +109,21 @@ def test_init_from_restores_before_it_serves_or_saves_and_finishes_after_a_crash
         done = new.run("snapshot", "restore", str(tmp_path / "again.snap"))
         assert (done.returncode, done.stderr) == (0, "")
         client.serves()
+
+
+def test_servers_that_start_anew_from_their_first_secrets_get_their_clients_back_by_a_restore(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        secrets, file = init(site, "secrets"), str(tmp_path / "last.snap")
+        site.token = token_in(secrets)
+        server = site.machine("server").start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1").serves()
+        client = site.machine("client").start(f"-invite={server.invite()}").serves()
+        offer(client, "web")
+        server.cli("snapshot", "save", file)
+        server.destroy()
+        done = server.start().serves().run("snapshot", "restore", f"-key-file={secrets}/backup.key", file)
+        assert (done.returncode, "log was lost" in done.stderr) == (0, True), done.stderr
+        eventually(lambda: server.dns.addresses("web.service.consul") == [client.host], SOON_S, "the client has returned")
+        offer(client.serves(), "later")
 
 
 def test_a_cluster_by_hand_moves_in_while_another_server_than_the_first_leads(tmp_path: Path) -> None:
