@@ -1376,22 +1376,26 @@ class MemberClaim(_message.Message):
     KEY_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     AS_SERVER_FIELD_NUMBER: _builtins.int
+    IS_UNNAMED_FIELD_NUMBER: _builtins.int
     key: _builtins.bytes
     """SHA-256 of the public key in DER."""
     node: _builtins.str
     """The node, if a trusted authority has named it. Then a record without a key is enough. Empty: any node that has this key."""
     as_server: _builtins.bool
     """The node must have been admitted as a server."""
+    is_unnamed: _builtins.bool
+    """A trusted authority has signed the key without a node, as version 0.3 does. Then any client's record without a key is enough."""
     def __init__(
         self,
         *,
         key: _builtins.bytes = ...,
         node: _builtins.str = ...,
         as_server: _builtins.bool = ...,
+        is_unnamed: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_server", b"as_server", "key", b"key", "node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_server", b"as_server", "is_unnamed", b"is_unnamed", "key", b"key", "node", b"node"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -74,6 +74,7 @@ def test_a_cluster_of_the_released_version_is_upgraded_and_does_the_same(town: T
             town[name].serves().stop()
             town[name].start(program=prepared_rostra()).serves()
             eventually(lambda: web.api.get("/v1/operator/autopilot/health").json()["FailureTolerance"] == 1, SOON_S)
+        eventually(lambda: all(each["RenewalTime"] for each in town["s1"].api.get("/v1/acl/nodes").json()), SOON_S, "all have renewed")
     live_through_the_year(town, invitation, [f"-invite={for_servers}", *(f"-retry-join={town[name].address}" for name in OLD)])
 
 

@@ -160,7 +160,7 @@ class MemberCheck:
             elif not any(_has_issued(each, certificate) for each in x509.load_pem_x509_certificates(holder.authorities)):
                 claim = MemberClaim(key=key, as_server=holder.as_server)
             else:
-                claim = MemberClaim(key=key, node=node) if node and not holder.as_server else None
+                claim = None if holder.as_server else MemberClaim(key=key, node=node, is_unnamed=not node)
         if claim != holder.claim:
             holder.claim, holder.index = claim, None
 
@@ -183,7 +183,7 @@ class MemberCheck:
                 lambda channel: answer_of(CatalogStreamServiceStub(channel).CheckMembers(request, timeout=ASK_S))
             )
         except Unsupported:  # a catalog of version 0.3, beside which no node can be removed
-            return CheckMembersResponse(refused=[place for place, claim in enumerate(claims) if not claim.node])
+            return CheckMembersResponse(refused=[place for place, claim in enumerate(claims) if not (claim.node or claim.is_unnamed)])
         except RostraError:
             return None
 

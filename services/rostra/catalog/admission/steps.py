@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from rostra.catalog.cluster.admitted import is_stranger
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import Membership
 from rostra.common.model.admission import Heritage, is_before_reports
@@ -75,11 +76,12 @@ def followers_of(
 ) -> list[Follower]:
     """The voters and the living members, in order of name. ``served`` has the clients of version 0.3 that have the present keys.
 
-    A node also lives while the catalog says so, because the gossip of a new leader may not know it yet."""
+    A node also lives while the catalog says so, because the gossip of a new leader may not know it yet. A stranger under the name
+    of a member that is off would hold up the very change that shuts it out."""
     secrets = store.access.heritage
     assert secrets is not None
     known = {fold(each.name): each for each in members.values()}
-    alive = {fold(each.name): each.name for each in members.values() if each.status is MemberStatus.ALIVE}
+    alive = {fold(each.name): each.name for each in members.values() if each.status is MemberStatus.ALIVE and not is_stranger(store, each)}
     for node in store.nodes:
         health = store.checks.get((fold(node.name), fold(SERF_HEALTH)))
         if health is not None and health.status is HealthStatus.PASSING:

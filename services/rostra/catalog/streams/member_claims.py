@@ -38,9 +38,17 @@ def unsupported(access: AccessTables, claims: Sequence[MemberClaim]) -> list[int
         memberships = (token.membership for token in access.tokens.values())
         return {each.key for each in memberships if each is not None and each.key and (each.is_server or not as_server)}
 
+    @cache
+    def lacks_a_key() -> bool:
+        """Whether a node has not reported since the upgrade from 0.3."""
+        records = map(access.member, access.tokens.members)
+        return any(
+            each is not None and (each.membership is None or not (each.membership.key or each.membership.is_server)) for each in records
+        )
+
     def is_true(claim: MemberClaim) -> bool:
         if not claim.node:
-            return claim.key in keys(claim.as_server)
+            return claim.key in keys(claim.as_server) or (claim.is_unnamed and lacks_a_key())
         token = access.member(claim.node)
         return token is not None and (token.membership is None or token.membership.key in (b"", claim.key))
 

@@ -59,6 +59,11 @@ def run_remove(arguments: Sequence[str]) -> int:
     print_line(f"Removed {name}" if done["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
     for line in what_remains(done):
         print_line(line)
+    if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
+        print_line(
+            f"The servers still accept its certificate if version 0.3 has issued it, until all nodes have renewed theirs. {len(older)} "
+            f"have not, such as {older[0]}: upgrade them, or wait for half of certificate_lifetime"
+        )
     if options.keep_gossip_key:
         print_line("It still has the gossip key. Change that with: rostra rotate gossip-key")
         return exits.OK

@@ -164,6 +164,16 @@ async def test_a_certificate_that_names_a_node_needs_the_key_of_its_record(port:
     assert refused() == before + 3
 
 
+async def test_a_certificate_without_a_node_needs_its_key_in_a_record_when_all_have_renewed(port: Port) -> None:
+    staying, removed = certificate(NEW, CLIENT), certificate(NEW, CLIENT)
+    await port.admit("a", None)
+    (_, own), (_, other) = await port.waiting(staying), await port.waiting(removed)
+    await port.admit("a", staying)
+    assert isinstance(await end_of(other), PermissionDenied)
+    await port.looks_again()
+    assert not own.done()
+
+
 @pytest.mark.parametrize("is_replaced", [False, True])
 async def test_the_calls_of_a_former_member_end_also_if_it_does_not_read(port: Port, is_replaced: bool) -> None:
     gone, staying = certificate(NEW, CLIENT, "a"), certificate(NEW, CLIENT, "b")
@@ -236,4 +246,5 @@ async def test_while_the_catalog_is_silent_its_last_verdict_counts(port: Port) -
 
 async def test_an_older_catalog_refuses_no_client(port: Port) -> None:
     port.failure = Unsupported("no such method")
-    assert await refusal(await port.connect(certificate(NEW, CLIENT, "a"))) is None
+    for node in ("a", ""):
+        assert await refusal(await port.connect(certificate(NEW, CLIENT, node))) is None
