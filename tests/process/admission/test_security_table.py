@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
 import shutil
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import grpc
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
-from rostra.agent.tls.authority import KeyPair, make_certificate
+from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.proof import signed
+from rostra.agent.tls.authority import KeyPair, make_certificate, public_part
+from rostra.common.client_tls import client_context
+from rostra.errors import PermissionDenied
 from rostra.v1 import catalog_pb2, consensus_pb2
 from tests.process.access.test_servers_only import CONSENSUS, REFUSED, Certificate, call
 from tests.support.waiting import eventually
@@ -149,6 +157,25 @@ def test_a_servers_folder_gives_everything_until_the_authority_is_changed(site: 
     assert asks() == "OK"
     server.cli("rotate", "authority")
     eventually(lambda: asks() == grpc.StatusCode.UNAVAILABLE.name, SOON_S)
+
+    # The folder also has the token of each honest server, and its public key is no secret.
+    token, honest = json.loads((authority.parent / "node.json").read_text())["token"], files_of(server, tmp_path / "honest")[2].read_bytes()
+
+    def fetches(shown: bytes, request: Callable[[Renew, bytes], Renew]) -> bool:
+        report = Renew("server", public_part(shown).decode(), token, epoch=0)
+        trust = client_context(authorities=stolen.certificate.decode())
+        try:
+            answer = asyncio.run(ask(f"{server.host}:{site.admission_port}", trust, "server.dc1.consul", partial(request, report)))
+        except PermissionDenied:
+            return False
+        return answer.heritage is not None
+
+    other_server = x509.load_pem_x509_certificate(forged.certificate).public_bytes(Encoding.DER)
+    assert not fetches(forged.key, lambda report, to: signed(report, forged.key, to))
+    assert not fetches(honest, lambda report, to: report)
+    assert not fetches(honest, lambda report, to: signed(report, forged.key, to))
+    assert not fetches(honest, lambda report, to: signed(report, honest, other_server))
+    assert fetches(honest, lambda report, to: signed(report, honest, to))
 
 
 @row("a backup that is not sealed")

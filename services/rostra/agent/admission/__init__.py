@@ -10,5 +10,6 @@
 ``office``   answers its requests
 ``renewal``  renews the certificate while the node runs
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
+``proof``    signs a report with the key of the node
 ``authority_files``  reads the authorities that programs fetch
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from collections.abc import Callable
 from typing import Annotated, Final, TypeAlias
 
 import msgspec
@@ -48,6 +49,7 @@ class Renew(_Secret, frozen=True, tag="renew"):
     addresses: tuple[str, ...] = ()
     epoch: Annotated[int, msgspec.Meta(ge=0, le=2**62)] | None = None
     advertised: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    signature: bytes = b""
 
 
 Request: TypeAlias = ShowAuthority | Admit | Renew
@@ -72,9 +74,10 @@ class Answer(_Secret, frozen=True, omit_defaults=True):
     """With the authorities: the server still waits for the beginning of its cluster."""
 
 
-async def ask(address: str, context: ssl.SSLContext, name: str, request: Request) -> Answer:
-    """Sends the request after the handshake has verified what ``context`` demands, with ``name`` as the name of the server. Raises
-    ``PermissionDenied`` for a final refusal, and otherwise ``Unavailable``."""
+async def ask(address: str, context: ssl.SSLContext, name: str, request: Request | Callable[[bytes], Request]) -> Answer:
+    """Sends the request after the handshake has verified what ``context`` demands, with ``name`` as the name of the server. A function
+    makes the request from the server's certificate, in DER. Raises ``PermissionDenied`` for a final refusal, and otherwise
+    ``Unavailable``."""
     host, _, port = address.rpartition(":")
     try:
         async with asyncio.timeout(CONNECT_S):
@@ -82,6 +85,8 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
                 host.strip("[]"), int(port), ssl=context, server_hostname=name, limit=MAX_LINE_BYTES
             )
         try:
+            if callable(request):
+                request = request(writer.get_extra_info("ssl_object").getpeercert(binary_form=True))
             async with asyncio.timeout(ANSWER_S):
                 writer.write(msgspec.json.encode(request) + b"\n")
                 answer = msgspec.json.decode(await reader.readuntil(), type=Answer)

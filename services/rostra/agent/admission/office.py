@@ -11,6 +11,7 @@ from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Admit, Answer, Renew, Request, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys, certify_member, is_servers_name
+from rostra.agent.admission.proof import is_signed
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
@@ -80,7 +81,7 @@ class Office:
             return await self._auto_encrypt(request)
         key = key_digest(read_public_key(request.key.encode()))
         report = Membership(key=key, address=host, epoch=request.epoch or 0, fetches_keys=request.epoch is not None)
-        is_server, secrets = await reports.take(request.node, request.token, report)
+        is_server, secrets = await reports.take(request.node, request.token, report, is_signed=is_signed(request, self._keys.public_key()))
         if secrets is not None and is_server:
             answer = Answer(heritage=secrets, servers=self._servers())
         else:

@@ -8,6 +8,7 @@ import random
 import time
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,6 +16,7 @@ from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import Answer, Renew, ask
 from rostra.agent.admission.keys import LOOK_S, NodeKeys
+from rostra.agent.admission.proof import signed
 from rostra.agent.admission.report_times import ReportTimes
 from rostra.agent.admission.servers import admission_addresses
 from rostra.agent.config import Settings
@@ -160,6 +162,7 @@ class Reporter:
     async def _ask_any(self) -> Answer:
         identity, papers = self._identity, self._papers()
         request = Renew(identity.name, self._keys.public_key().decode(), papers.token, epoch=self._epoch, advertised=identity.address)
+        for_server = partial(signed, request, self._keys.folder.key.read_bytes())
         context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
         failure, tried = Unavailable("no server is known"), set()
         async for addresses in self._addresses(papers):
@@ -167,7 +170,7 @@ class Reporter:
                 if address not in tried:
                     tried.add(address)
                     try:
-                        return await ask(address, context, self._names.server, request)
+                        return await ask(address, context, self._names.server, for_server)
                     except Unavailable as error:
                         failure = error
         raise failure

@@ -31,16 +31,20 @@ class Reports:
         assert heritage is not None
         return heritage
 
-    async def take(self, node: str, secret: str, report: Membership) -> tuple[bool, Heritage | None]:
+    async def take(self, node: str, secret: str, report: Membership, *, is_signed: bool) -> tuple[bool, Heritage | None]:
         """Returns whether the node is a server, and the secrets of the log. ``report`` has what the node says of itself. Raises
-        ``PermissionDenied`` unless the secret is that of the admitted node with this name."""
+        ``PermissionDenied`` unless the secret and the key are those of the admitted node with this name. ``is_signed``: the node has
+        proved that it holds the key, which a client of version 0.3 cannot."""
         await FreshReads(self._parts).wait(Consistency.DEFAULT)
         store = self._parts.driver.state.store
         # Read together, so that a node never gets secrets that were made after its removal.
         token, heritage = store.access.member(node), store.access.heritage
         if token is None or digest(token.secret_id) != digest(secret):
             raise PermissionDenied(f"{node} is no member of the cluster: it was removed, or its credential has ended")
-        is_server = token.membership is not None and token.membership.is_server  # a server writes this itself, so it is never inferred
+        known = token.membership or Membership()
+        if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):
+            raise PermissionDenied(f"{node} was admitted with another private key, or its agent was set back to version 0.3")
+        is_server = known.is_server  # a server writes this itself, so it is never inferred
         if heritage is not None:
             new = replace(
                 report,

@@ -47,7 +47,9 @@ def test_every_cut_and_every_changed_byte_is_refused():
                 list(unseal([file], keys))
 
 
-@pytest.mark.parametrize("text", ["", "age1", RECIPIENT[:-1], RECIPIENT + "q", RECIPIENT.capitalize(), KEY.split()[-1], "age1" + "é" * 58])
+@pytest.mark.parametrize(
+    "text", ["", "age1", RECIPIENT[:-1], RECIPIENT + "q", RECIPIENT.capitalize(), KEY.split()[-1], "age1" + "é" * 58], ids=range(7)
+)
 def test_a_mistake_in_a_recipient_is_found(text):
     with pytest.raises(ValueError, match="begins with age1"):
         public_key(text)
