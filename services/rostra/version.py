@@ -7,13 +7,14 @@ VERSION: Final = "0.4.0"
 COMMAND_LEVEL: Final = 4
 """The newest level of commands in the replicated log that this version understands (docs/design/catalog.md#versions)."""
 
-_AS_CONSUL: Final = "1.22.0+rostra."
-"""The version of Consul whose API rostra follows. Comparisons of semantic versions ignore what comes after the plus sign."""
+CONSUL_VERSION: Final = "1.22.0"
+"""The version of Consul whose API rostra follows."""
 
 
 def as_consul(version: str) -> str:
-    """A version of rostra as the HTTP API names it, because programs read there which requests they may send. Unknown stays empty."""
-    return version and _AS_CONSUL + version
+    """A version of rostra as the HTTP API names it, because programs read there which requests they may send. Comparisons of
+    semantic versions ignore what comes after the plus sign. Unknown stays empty."""
+    return version and f"{CONSUL_VERSION}+rostra.{version}"
 
 
 def own_version(named: str) -> str:

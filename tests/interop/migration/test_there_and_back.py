@@ -48,7 +48,7 @@ def test_a_cluster_under_vault_and_nomad_moves_there_and_back(require: Callable[
         wait_for_first_runs(api, ["_service_maintenance:db"])
 
         guide.follow(until="The way back")
-        assert "rostra" in api.get("/v1/agent/self").json()["Config"]["Version"]
+        assert "RostraVersion" in api.get("/v1/agent/self").json()["Config"]
         assert_all_works(vault, counters, narrow, {"consul": "one", "rostra": "two"})
         assert api.get("/v1/kv/locks/bound").json()[0]["Session"] == session
         assert api.get("/v1/health/service/db?passing").json() == []

@@ -141,11 +141,11 @@ def test_restore_names_what_was_skipped_and_fails_without_a_result(agent: FakeAg
 
 def test_save_appends_facts_about_the_agent_to_the_name(agent: FakeAgent, rostra: Rostra, tmp_path: Path) -> None:
     agent.answers["GET /v1/snapshot"] = snapshot()
-    config = {"Version": "1.22.0", "Datacenter": "dc1", "NodeName": "../n"}
+    config = {"Version": "1.22.0", "RostraVersion": "0.4.0", "Datacenter": "dc1", "NodeName": "../n"}
     agent.answers["GET /v1/agent/self"] = {"Config": config, "Stats": {"consul": {"leader": "true"}}}
     assert rostra("snapshot", "save", "-append-filename=status,node,dc,version", str(tmp_path / "a.snap")).code == 0
     assert '"time", which is none of' in rostra("snapshot", "save", "-append-filename=time", str(tmp_path / "a.snap")).err
-    assert [path.name for path in tmp_path.iterdir()] == ["a-1.22.0-dc1-.._n-leader.snap"]
+    assert [path.name for path in tmp_path.iterdir()] == ["a-1.22.0+rostra.0.4.0-dc1-.._n-leader.snap"]
 
 
 def test_inspect_refuses_what_is_none(rostra: Rostra, file: Path, tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from rostra.cli.snapshot_files import add_key_flag
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
 from rostra.common.backup.sources import key_path, peek_seal, unsealed
 from rostra.errors import BadRequest, RostraError, Unavailable
+from rostra.version import as_consul
 
 APPENDED = ("version", "dc", "node", "status")
 """What -append-filename can add, in the order in which it does."""
@@ -91,7 +92,7 @@ def _appended(api: Api, options: Namespace) -> str:
     agent = api.get("/v1/agent/self", "querying the agent", dict)
     config, server = agent.get("Config") or {}, (agent.get("Stats") or {}).get("consul") or {}
     facts = {
-        "version": config.get("Version"),
+        "version": as_consul(config.get("RostraVersion", "")) or config.get("Version"),
         "dc": options.datacenter or config.get("Datacenter"),
         "node": config.get("NodeName"),
         "status": "leader" if server.get("leader") == "true" else "follower",

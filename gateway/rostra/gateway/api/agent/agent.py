@@ -31,7 +31,7 @@ from rostra.gateway.http.answer import DONE, FILTERED, TEXT, VARY, Answer, HttpE
 from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request, is_set, required_flag
-from rostra.version import VERSION, as_consul
+from rostra.version import CONSUL_VERSION, VERSION, as_consul
 from rostra.views.callers import present_caller
 
 LOG_LEVELS: Final = {
@@ -81,7 +81,8 @@ class AgentEndpoints(Subject):
         if member is not None:  # gossip decides it, perhaps in another process
             configuration["AdvertiseAddrLAN"] = member.address
             configuration.setdefault("AdvertiseAddrWAN", member.address)
-        versions = {"version": as_consul(description.version), "rostra_version": description.version}
+        # Some programs split this version into three numbers.
+        versions = {"version": CONSUL_VERSION, "rostra_version": description.version}
         primary = configuration.get("primary_datacenter") or identity.datacenter
         record = SelfRecord(
             config=ConfigRecord(identity.datacenter, primary, identity.name, identity.id, identity.server, **versions),

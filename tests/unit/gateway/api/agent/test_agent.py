@@ -338,7 +338,7 @@ async def test_versions_name_the_consul_that_rostra_follows_and_leave_other_memb
     answer, members = (await world.get("/v1/agent/self")).json, (await world.get("/v1/agent/members")).json
     assert isinstance(answer, dict)
     assert isinstance(members, list)
-    assert answer["Config"]["Version"] == answer["Stats"]["build"]["version"] == "1.22.0+rostra.0.1.0"
+    assert answer["Config"]["Version"] == answer["Stats"]["build"]["version"] == "1.22.0"
     assert answer["Config"]["RostraVersion"] == answer["Stats"]["build"]["rostra_version"] == "0.1.0"
     assert [member["Tags"]["build"] for member in members] == ["1.22.0+rostra.0.1.0:", "1.8.7:"]
     assert answer["DebugConfig"]["AdvertiseAddrLAN"] == answer["Member"]["Addr"]
