@@ -26,7 +26,7 @@ with_and_without_acl: Final = pytest.mark.parametrize("has_acl", [False, True], 
 
 
 @contextmanager
-def running_agent(has_acl: bool) -> Iterator[Api]:
+def running_agent(has_acl: bool, *, is_consul: bool = False) -> Iterator[Api]:
     """Yields its API, which has the management token. With access control, a request without a token may do nothing."""
     folder = own_folder() / "agent"
     folder.mkdir()
@@ -34,7 +34,7 @@ def running_agent(has_acl: bool) -> Iterator[Api]:
     acl = {"acl": {"enabled": True, "default_policy": "deny", "tokens": tokens}} if has_acl else {}
     (folder / "agent.json").write_text(json.dumps({"performance": {"raft_multiplier": 1}, **acl}))
     flags = ("-server", "-bootstrap", f"-data-dir={folder}/data", f"-config-file={folder}/agent.json")
-    program = Program(["consul"]) if os.environ.get("STACK_AGENT") == "consul" else this_rostra()
+    program = Program(["consul"]) if is_consul or os.environ.get("STACK_AGENT") == "consul" else this_rostra()
     process = Running(program, folder, agent_command(*flags, node="n1", program=()))
     try:
         with closing(Api(AGENT)) as api:

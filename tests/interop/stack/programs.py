@@ -188,6 +188,12 @@ class Vault(Daemon):
         self._launch("server", "-config", self._write("vault.hcl", config))
         eventually(lambda: self.call("GET", "/v1/sys/seal-status"), LIMIT_S, "Vault answers")
 
+    def start_in_memory(self) -> None:
+        """Starts a server that is unsealed and does not use the agent."""
+        self.root = "root"
+        self._launch("server", "-dev", "-dev-no-store-token", f"-dev-root-token-id={self.root}", f"-dev-listen-address={self.host}:8200")
+        self.wait_until_active()
+
     def initialize(self) -> None:
         made = self.call("PUT", "/v1/sys/init", {"secret_shares": 1, "secret_threshold": 1})
         self.key, self.root = made["keys"][0], made["root_token"]
@@ -205,6 +211,24 @@ class Vault(Daemon):
     def wait_until_active(self) -> None:
         """After a kill, the session must expire (20 s at most), and then the lock's delay (15 s)."""
         eventually(self.is_active, LIMIT_S, f"{self.name} is active")
+
+
+class Templates(Daemon):
+    """consul-template's engine, as ``vault agent`` has it. It renders only after a login to ``vault``."""
+
+    def __init__(self) -> None:
+        super().__init__("vault", "templates", AGENT)
+        self.rendered = self.folder / "rendered"
+
+    def start(self, vault: Vault, template: str) -> None:
+        config = f"""
+            vault {{ address = "http://{vault.host}:8200" }}
+            auto_auth {{
+              method "token_file" {{ config = {{ token_file_path = "{self._write("token", vault.root)}" }} }}
+            }}
+            template {{ source = "{self._write("template", template)}", destination = "{self.rendered}" }}
+        """
+        self._launch("agent", "-config", self._write("agent.hcl", config))
 
 
 class Traefik(Daemon):
