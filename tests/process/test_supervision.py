@@ -6,6 +6,7 @@ import signal
 import socket
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from dataclasses import replace
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from .harness.deployment import FAST, HOST
+from .harness.http import Api
+from .harness.names import Resolver
 from .harness.program import this_rostra
 from .harness.running import Running
 
@@ -33,15 +36,18 @@ class Manager:
         self._socket.bind(str(path))
         self._socket.setblocking(False)
 
-    def hears(self, name: str, *, after: int = 0) -> int:
-        """Waits for a message with that name, not among the first ``after``; how many have come up to it."""
+    def hears(self, name: str, begins: str = "", *, after: int = 0) -> int:
+        """Waits for a message whose ``name`` begins so, not among the first ``after``. Returns how many have come up to it."""
 
         def found() -> int:
             self._listen()
             places = (place for place, message in enumerate(self.heard[after:], after + 1) if name in message)
-            return next(places, 0)
+            return next((place for place in places if self.heard[place - 1][name].startswith(begins)), 0)
 
-        return eventually(found, 30.0, f"{name} is told")
+        return eventually(found, 60.0, f"{name}={begins} is told")
+
+    def status_at_ready(self) -> str:
+        return self.heard[self.hears("READY") - 1]["STATUS"]
 
     def _listen(self) -> None:
         try:
@@ -68,18 +74,19 @@ def start(manager: Manager, folder: Path, *arguments: str) -> Running:
     return Running(replace(program, environment={**program.environment, **environment}), folder, arguments)
 
 
-def test_an_agent_is_ready_when_it_serves_and_says_what_it_does(manager: Manager, tmp_path: Path) -> None:
+def test_an_agent_says_when_it_serves_reloads_and_stops(manager: Manager, tmp_path: Path) -> None:
     file = tmp_path / "agent.hcl"
     file.write_text('log_level = "INFO"\n')
     ports = Ports.free()
     command = ["agent", "-server", "-bootstrap", f"-data-dir={tmp_path}/data", f"-bind={HOST}", f"-config-file={file}", *FAST]
     agent = start(manager, tmp_path, *command, *ports.flags())
     try:
-        place = manager.hears("READY")
-        assert not any("READY" in message for message in manager.heard[: place - 1])
+        manager.hears("READY")
+        socket.create_connection((HOST, ports.http), timeout=30.0).close()
+        place = manager.hears("STATUS", "Serving")
         with socket.create_connection((HOST, ports.http), timeout=30.0) as client:
             client.sendall(b"GET /v1/status/leader HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            assert f":{ports.server}".encode() in client.makefile("rb").read(), "who is ready has a leader and answers"
+            assert f":{ports.server}".encode() in client.makefile("rb").read(), "an agent that serves has a leader and answers"
         assert manager.heard[place - 1]["STATUS"].endswith(": gossip, consensus, catalog, dns, gateway, local")
         alive = manager.hears("WATCHDOG")
         manager.hears("WATCHDOG", after=alive)
@@ -94,16 +101,66 @@ def test_an_agent_is_ready_when_it_serves_and_says_what_it_does(manager: Manager
         agent.kill()
 
 
-def test_a_server_that_waits_for_others_is_not_ready_and_says_for_what(manager: Manager, tmp_path: Path) -> None:
-    command = ["agent", "-server", "-bootstrap-expect=3", f"-data-dir={tmp_path}/data", f"-bind={HOST}"]
-    agent = start(manager, tmp_path, *command, *Ports.free().flags())
+def test_a_server_alone_is_ready_and_its_status_follows_the_quorum(manager: Manager, tmp_path: Path) -> None:
+    ports = Ports.free()
+    flags = ["agent", "-server", "-bootstrap-expect=2", f"-bind={HOST}", *FAST]
+    with ExitStack() as stack:
+        stack.callback(start(manager, tmp_path, *flags, "-node=a", f"-data-dir={tmp_path}/a", *ports.flags()).kill)
+        assert "consensus" in manager.status_at_ready()
+        assert stack.enter_context(closing(Api(f"{HOST}:{ports.http}"))).get("/v1/status/leader").json() == ""
+        join = f"-retry-join={HOST}:{ports.serf_lan}"
+        other = Running(this_rostra(), tmp_path, [*flags, "-node=b", f"-data-dir={tmp_path}/b", join, *Ports.free().flags()])
+        stack.callback(other.kill)
+        place = manager.hears("STATUS", "Serving a in dc1")
+        other.kill()
+        manager.hears("STATUS", "Waiting for consensus", after=place)
+
+
+def test_a_client_without_servers_is_ready(manager: Manager, tmp_path: Path) -> None:
+    ports = Ports.free()
+    agent = start(manager, tmp_path, "agent", f"-data-dir={tmp_path}/data", f"-bind={HOST}", *ports.flags())
     try:
-        place = manager.hears("STATUS")
-        assert "consensus" in manager.heard[place - 1]["STATUS"]
-        manager.hears("WATCHDOG", after=manager.hears("WATCHDOG"))
-        assert not any("READY" in message for message in manager.heard)
+        assert "servers" in manager.status_at_ready()
+        socket.create_connection((HOST, ports.http), timeout=30.0).close()
     finally:
         agent.kill()
+
+
+@pytest.mark.parametrize(("command", "awaited"), [("agent", "admission to the cluster"), ("dns", "gossip")])
+def test_a_process_that_waits_without_ports_is_ready(manager: Manager, tmp_path: Path, command: str, awaited: str) -> None:
+    flags = [f"-data-dir={tmp_path}/data", f"-bind={HOST}", *Ports.free().flags()]
+    if command == "agent":
+        assert this_rostra().run(tmp_path, "init", f"-servers={HOST}:{Ports.free().server}", "secrets").returncode == 0
+        flags.append(f"-invite-file={tmp_path}/work/secrets/invite")
+    process = start(manager, tmp_path, command, *flags)
+    try:
+        assert manager.status_at_ready() == f"Waiting for {awaited}"
+        manager.hears("WATCHDOG", after=manager.hears("READY"))
+        process.send(signal.SIGTERM)
+        assert process.wait() == 0
+    finally:
+        process.kill()
+
+
+def test_a_spare_process_is_ready_only_when_it_serves(manager: Manager, tmp_path: Path) -> None:
+    """The first process is stopped as soon as the spare one is ready."""
+    ports = Ports.free()
+    flags = ["-server", "-bootstrap", "-node=a", f"-data-dir={tmp_path}/data", f"-bind={HOST}", *FAST, *ports.flags()]
+    with ExitStack() as stack:
+        stack.callback(Running(this_rostra(), tmp_path, ["agent", "-roles=gossip,consensus,catalog,local", *flags]).kill)
+        first_manager = stack.enter_context(closing(Manager(tmp_path / "first")))
+        first = start(first_manager, tmp_path, "dns", *flags)
+        stack.callback(first.kill)
+        first_manager.hears("STATUS", "Serving")
+        resolver = Resolver(HOST, ports.dns)
+        eventually(lambda: resolver.addresses("a.node.consul"), 60.0, "the node is in DNS")
+        stack.callback(start(manager, tmp_path, "dns", *flags).kill)
+        assert manager.status_at_ready().startswith("Serving")
+        first.send(signal.SIGTERM)
+        for _ in range(50):
+            assert resolver.addresses("a.node.consul") == [HOST]
+        assert first.wait() == 0
+        assert resolver.addresses("a.node.consul") == [HOST]
 
 
 def test_a_role_alone_is_a_service_too(manager: Manager, tmp_path: Path) -> None:
@@ -111,7 +168,7 @@ def test_a_role_alone_is_a_service_too(manager: Manager, tmp_path: Path) -> None
     flags = ["-server", "-bootstrap", f"-bind={HOST}", *ports.flags("serf_lan", "serf_wan", "server")]
     role = start(manager, tmp_path, "gossip", f"-data-dir={tmp_path}/data", *flags)
     try:
-        assert manager.heard[manager.hears("READY") - 1]["STATUS"].endswith(": gossip")
+        assert manager.heard[manager.hears("STATUS", "Serving") - 1]["STATUS"].endswith(": gossip")
         role.send(signal.SIGINT)
         manager.hears("STOPPING")
         assert role.wait() == 0

@@ -22,8 +22,10 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from rostra.agent import supervision
 from rostra.agent.config import load
 from rostra.agent.config.values import ALL_ROLES
+from rostra.cli.commands import init
 from rostra.errors import ConfigError
 from rostra.version import VERSION
 
@@ -56,6 +58,7 @@ def units(folder: Path) -> list[Path]:
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd here")
 def test_systemd_takes_the_units_and_finds_them_confined(tmp_path: Path) -> None:
     agent, role, target = units(tmp_path)
+    shutil.copytree(DEPLOY / "systemd", tmp_path / "rostra@local.service.d")  # systemd reads only the *.conf
     instances = [tmp_path / f"rostra@{name}.service" for name in ALL_ROLES]
     run = ["systemd-analyze", "verify", str(agent), *map(str, instances), str(target)]
     verified = subprocess.run(run, capture_output=True, text=True, timeout=60, check=False)
@@ -73,11 +76,33 @@ def test_the_role_unit_is_confined_as_the_agents_is() -> None:
     assert differing == {"execstart", "timeoutstopsec"}
 
 
+def test_the_file_for_secure_servers_is_one_that_rostra_takes(tmp_path: Path) -> None:
+    assert init.run(["-servers=10.0.0.1,10.0.0.2,10.0.0.3", str(tmp_path / "secrets")]) == 0
+    text = (DEPLOY / "systemd" / "secure-server.hcl").read_text()
+    (tmp_path / "rostra.hcl").write_text(text.replace("/etc/rostra-cluster.json", f"{tmp_path}/secrets/cluster.json"))
+    settings = load([f"-config-dir={tmp_path}", f"-data-dir={tmp_path}/data", "-bind=10.0.0.1"], {}).settings
+    assert (settings.server.enabled, settings.server.voters_expected, settings.acl.enabled) == (True, 3, True)
+
+
+def test_no_unit_waits_without_end_or_gives_up() -> None:
+    for name in ("rostra.service", "rostra@.service"):
+        unit = DEPLOY / "systemd" / name
+        assert supervision.START_LIMIT_S < float(_service(unit)["timeoutstartsec"]) < 2 * supervision.START_LIMIT_S
+        assert "\nStartLimitIntervalSec=0\n" in unit.read_text()
+
+
 def test_port_53_is_allowed_where_the_capability_counts() -> None:
     """``PrivateUsers=yes`` would make the capability one of another user namespace."""
     drop_in = _service(DEPLOY / "systemd" / "port-53.conf")
     granted = {"ambientcapabilities": "CAP_NET_BIND_SERVICE", "capabilityboundingset": "CAP_NET_BIND_SERVICE"}
     assert dict(drop_in) == {**granted, "privateusers": "no"}
+
+
+def test_the_drop_in_for_scripts_lifts_every_restriction() -> None:
+    unit, drop_in = (_service(DEPLOY / "systemd" / name) for name in ("rostra.service", "scripts.conf"))
+    keys = list(unit)
+    assert set(drop_in) == set(keys[keys.index("capabilityboundingset") :]) - {"removeipc", "systemcallerrornumber"}
+    assert [key for key, value in drop_in.items() if value == unit[key] or value not in ("no", "default", "", "~")] == []
 
 
 def _service(path: Path) -> Mapping[str, str]:

@@ -20,7 +20,7 @@
 ``tokens``       the tokens that the agent acts for
 ``process``      starts all roles in order, runs them, stops them in reverse; with ``open_files``, a warning at the limit
 ``workers``      further processes that answer DNS
-``supervision``  notifies the service manager (systemd)
+``supervision``  notifies the service manager (systemd); ``sandbox`` reports if its sandbox falsifies script checks
 ``control``      what AgentService can do with the process: information, join, leave, reload; with ``host``, facts about the machine
 ``departure``    how a server leaves Raft without losing a write
 """

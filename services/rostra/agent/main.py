@@ -64,6 +64,8 @@ def main(argv: Sequence[str], role: str | None) -> int:
         return EXIT_OK
     hold_signals()
     set_agent_limits()
+    manager = Manager.from_environment(os.environ)
+    manager.accompany_start()
     try:
         end_with_parent()
         loaded = load(argv, os.environ, role=role)
@@ -83,9 +85,11 @@ def main(argv: Sequence[str], role: str | None) -> int:
             if loaded.settings.keeps_certificates:
                 from rostra.agent.admission.entry import enter
 
+                manager.waiting("admission to the cluster")
                 runner.run(enter(loaded))
+                manager.starting()
                 loaded = load(argv, os.environ, role=role)
-            return runner.run(_Agent(loaded, argv, role).run())
+            return runner.run(_Agent(loaded, argv, role, manager).run())
     except ConfigError as error:
         for problem in error.problems:
             print(f"rostra: {problem}", file=sys.stderr)
@@ -95,6 +99,8 @@ def main(argv: Sequence[str], role: str | None) -> int:
         if error.filename is None:
             raise
         print(f"rostra: {error.filename}: {error.strerror}", file=sys.stderr)  # usually a file of another user
+    finally:
+        manager.close()
     return EXIT_FAILED
 
 
@@ -128,12 +134,12 @@ class Stoppable(Protocol):
 class _Agent:
     """One agent process, from its configuration to its end."""
 
-    def __init__(self, loaded: Loaded, argv: Sequence[str], role: str | None) -> None:
+    def __init__(self, loaded: Loaded, argv: Sequence[str], role: str | None, manager: Manager) -> None:
         self._loaded = loaded
         self._argv = argv
         self._role = role
         self._tasks: set[asyncio.Future[None]] = set()
-        self._manager = Manager.from_environment(os.environ)
+        self._manager = manager
         self._reload_local: Callable[[Settings], Awaitable[None]] | None = None
         self._prepare_dns: Callable[[Settings], Callable[[], None]] | None = None
         self._reload_rates: Callable[[Settings], None] = lambda settings: None
@@ -163,13 +169,18 @@ class _Agent:
 
             take_over(settings)
         folder = DataFolder(Path(settings.server.data_dir), settings.roles.run) if settings.server.data_dir else None
+        if folder is not None and self._manager.listens:
+            self._manager.replaces = any(folder.ports(role).is_shared() for role in settings.roles.run)
         wiring = Wiring(settings, certificates)
         gossip = GossipClient(wiring.channel("gossip"))
         has_remote_gossip = not wiring.is_here("gossip") and wiring.addresses("gossip")
+        if has_remote_gossip:
+            self._manager.waiting("gossip")
         identity = await self._fetch_identity(gossip) if has_remote_gossip else self._decide_identity(folder)
         if has_remote_gossip and not identity.server and "upstreams.catalog" not in self._loaded.given:
             settings = wiring.use_servers()
         node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
+        self._manager.starting()
         control = Control(
             identity,
             gossip,
@@ -189,8 +200,8 @@ class _Agent:
         if settings.auto_reload:
             parts = [FileWatch(lambda: asyncio.to_thread(self._stamps), self._reload_and_log), *parts]
         if self._manager.listens:
-            status = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
-            parts = [*parts, SupervisionPart(self._manager, parts, status)]
+            title = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
+            parts = [*parts, SupervisionPart(self._manager, parts, title)]
         self._reload_local = control.reload_local
         self._prepare_dns = control.prepare_dns
         self._reload_rates = control.reload_rates
@@ -207,6 +218,11 @@ class _Agent:
         for warning in self._loaded.warnings:
             log.warning("%s", warning)
         certificates.warn()
+        has_scripts = settings.discovery.enable_script_checks or settings.discovery.enable_local_script_checks
+        if has_scripts and "local" in settings.roles.run and self._manager.listens:
+            from rostra.agent.sandbox import report_sandbox
+
+            report_sandbox()
         self._write_pid_file()
         try:
             with exporting(f"rostra-{self._role}" if self._role else "rostra", identity.name):

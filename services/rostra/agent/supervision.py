@@ -1,8 +1,11 @@
 """Notifies the service manager that started the process: ready, reloading, stopping, alive.
 
 The protocol is systemd's (https://www.freedesktop.org/software/systemd/man/latest/sd_notify.html): datagrams of ``NAME=value`` lines to
-the socket that ``NOTIFY_SOCKET`` names. Without this variable, nothing is sent. The process is ready when all its roles are ready: it has
-joined and serves requests. The event loop sends the watchdog messages, so they stop if the loop hangs. They do not depend on a leader.
+the socket that ``NOTIFY_SOCKET`` names. Without this variable, nothing is sent.
+
+The boot of the machine waits for ``READY=1``, so it must not depend on the cluster. It is sent when the ports are open, or when they stay
+closed for too long. ``STATUS=`` says whether the roles serve. Once they have served, only the event loop sends the watchdog messages, so
+these stop if the loop hangs. Before that a thread sends them too, because reading a large log may block the loop.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import asyncio
 import logging
 import os
 import socket
+import threading
 import time
 from collections.abc import Mapping, MutableMapping, Sequence
 from typing import Final
@@ -19,8 +23,15 @@ from rostra.agent.process import Role
 
 log = logging.getLogger("rostra.agent")
 
-POLL_S: Final = 0.01
-"""Interval at which the readiness of the roles is read, until all are ready."""
+START_LIMIT_S: Final = 60.0
+"""Longest time from the start until ``READY=1``. It is below ``TimeoutStartSec`` of the units, at which the process would be killed."""
+WAIT_LIMIT_S: Final = 5.0
+"""The same from the beginning of a wait for another process. It is enough for one that starts at the same time."""
+FIRST_POLL_S: Final = 0.01
+"""Interval at which the readiness of the roles is read, until they have served."""
+POLL_S: Final = 0.5
+SERVING: Final = "Serving"
+"""The status begins with this word while all roles are ready. Scripts and ``rostra.testing`` wait for it."""
 ABSTRACT: Final = "@"
 
 
@@ -29,10 +40,15 @@ class Manager:
 
     def __init__(self, path: str, watchdog_s: float = 0.0) -> None:
         self.watchdog_s = watchdog_s
+        self.replaces = False
+        """Whether another process serves the same ports. It may be stopped at ``READY=1``, so this one must serve by then."""
         self._address = "\0" + path[1:] if path.startswith(ABSTRACT) else path
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) if path else None
-        self._is_ready = False
-        self._failed = False
+        self._lock = threading.Lock()
+        self._start_is_over = threading.Event()
+        self._ready_at = self._latest = time.monotonic() + START_LIMIT_S
+        self._status, self._told = "Starting", ""
+        self._is_ready = self._is_stopping = self._failed = False
         if self._socket is not None:
             self._socket.setblocking(False)
 
@@ -48,13 +64,29 @@ class Manager:
     def listens(self) -> bool:
         return self._socket is not None
 
-    def waiting(self, roles: Sequence[str]) -> None:
-        """Sends a status line with the roles that are not ready yet."""
-        self._tell(f"STATUS=Waiting for {', '.join(roles)}")
+    @property
+    def has_served(self) -> bool:
+        return self._start_is_over.is_set()
 
-    def ready(self, status: str) -> None:
-        self._is_ready = True
-        self._tell("READY=1", f"STATUS={status}")
+    def accompany_start(self) -> None:
+        """Starts the thread that reports until the roles serve or the process stops."""
+        if self.listens:
+            threading.Thread(target=self._report_start, name="supervision", daemon=True).start()
+
+    def starting(self) -> None:
+        """Reports that the ports are closed because of the process's own work."""
+        self._set("Starting", self._latest)
+
+    def waiting(self, what: str) -> None:
+        """Reports that the ports are closed because the process waits for another one."""
+        self._set(f"Waiting for {what}", min(time.monotonic() + WAIT_LIMIT_S, self._latest))
+
+    def running(self, name: str, missing: Sequence[str]) -> None:
+        """Reports that the ports are open. ``missing`` are the roles that are not ready."""
+        if not missing:
+            self.replaces = False
+            self._start_is_over.set()
+        self._set(f"Waiting for {', '.join(missing)}" if missing else f"{SERVING} {name}", 0.0)
 
     def reloading(self) -> None:
         """Announces a reload. The caller must call ``reloaded`` afterwards."""
@@ -66,53 +98,85 @@ class Manager:
             self._tell("READY=1")
 
     def stopping(self) -> None:
-        self._tell("STOPPING=1", "STATUS=Stopping")
+        with self._lock:
+            self._is_stopping = True
+            self._start_is_over.set()
+            self._tell("STOPPING=1", "STATUS=Stopping")
 
     def alive(self) -> None:
         self._tell("WATCHDOG=1")
 
-    def _tell(self, *lines: str) -> None:
-        if self._socket is None:
+    def close(self) -> None:
+        with self._lock:
+            self._start_is_over.set()
+            if self._socket is not None:
+                self._socket.close()
+                self._socket = None
+
+    def _report_start(self) -> None:
+        while not self._start_is_over.wait(min(POLL_S, self.watchdog_s / 2 or POLL_S)):
+            with self._lock:
+                self._tell_news()
+                if self.watchdog_s:
+                    self.alive()
+
+    def _set(self, status: str, ready_at: float) -> None:
+        with self._lock:
+            self._status, self._ready_at = status, ready_at
+            self._tell_news()
+
+    def _tell_news(self) -> None:
+        """Sends what the manager does not know yet. What it does not take is sent again by the next call."""
+        becomes_ready = not self._is_ready and not self.replaces and time.monotonic() >= self._ready_at
+        if self._is_stopping or not (becomes_ready or self._status != self._told):
             return
+        if self._tell(*(["READY=1"] if becomes_ready else []), f"STATUS={self._status}"):
+            self._told = self._status
+            self._is_ready |= becomes_ready
+
+    def _tell(self, *lines: str) -> bool:
+        """Returns whether the message was sent."""
+        if self._socket is None:
+            return False
         try:
             self._socket.sendto("\n".join(lines).encode(), self._address)
+        except BlockingIOError:  # the manager is busy
+            return False
         except OSError as error:
             if not self._failed:
                 log.warning("the service manager cannot be notified", extra={"socket": self._address, "reason": error.strerror})
             self._failed = True
+            return False
+        return True
 
 
 class SupervisionPart:
     """Reports the state of the other parts to the service manager. It must be the last part: it then stops first, and reports the stop
-    before the others end."""
+    before the others end. ``title`` names the node and its roles."""
 
     name = "supervision"
 
-    def __init__(self, manager: Manager, parts: Sequence[Role], status: str) -> None:
+    def __init__(self, manager: Manager, parts: Sequence[Role], title: str) -> None:
         self._manager = manager
         self._parts = tuple(parts)
-        self._status = status
+        self._title = title
 
     @property
     def ready(self) -> bool:
         return True
 
     async def start(self) -> None:
-        """Does nothing: there is nothing to report yet."""
+        """Does nothing: the doors are still closed."""
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._tell_ready(), name="supervision: ready")
+            tasks.create_task(self._tell_status(), name="supervision: status")
             tasks.create_task(self._tell_alive(), name="supervision: watchdog")
 
-    async def _tell_ready(self) -> None:
-        reported: Sequence[str] = ()
-        while missing := [part.name for part in self._parts if not part.ready]:
-            if missing != reported:
-                self._manager.waiting(missing)
-                reported = missing
-            await asyncio.sleep(POLL_S)
-        self._manager.ready(self._status)
+    async def _tell_status(self) -> None:
+        while True:
+            self._manager.running(self._title, [part.name for part in self._parts if not part.ready])
+            await asyncio.sleep(POLL_S if self._manager.has_served else FIRST_POLL_S)
 
     async def _tell_alive(self) -> None:
         """Sends watchdog messages until it is cancelled, two in each period of the manager."""
@@ -120,7 +184,6 @@ class SupervisionPart:
         while period_s:
             self._manager.alive()
             await asyncio.sleep(period_s)
-        await asyncio.get_running_loop().create_future()
 
     async def stop(self) -> None:
         self._manager.stopping()

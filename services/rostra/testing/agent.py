@@ -180,16 +180,16 @@ class Agent:
             self._check(deadline, f"{servers} servers are not in its catalog")
 
     def _wait_for_news(self, deadline: float) -> None:
-        """Reads what the agent tells its service manager, until it is ready."""
+        """Reads what the agent tells its service manager, until all its roles serve."""
         status = ""
         while True:
             try:
                 lines = self._news.recv(_MESSAGE_MAX).decode().splitlines()
             except TimeoutError:
                 lines = []
-            if "READY=1" in lines:
-                return
             status = next((line.removeprefix("STATUS=") for line in lines if line.startswith("STATUS=")), status)
+            if status.startswith("Serving"):
+                return
             self._check(deadline, status)
 
     def _check(self, deadline: float, status: str) -> None:

@@ -65,6 +65,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "A change of the gossip key or of the authority does not finish, so the old secret may still be valid.",
         "Run rostra rotate status. It names the nodes that the change waits for.",
     ),
+    "sandboxed": Kind(
+        "progress",
+        False,
+        "Script checks run in the sandbox of the agent, where they can give wrong results.",
+        "Install the drop-in deploy/systemd/scripts.conf for the unit, and restart it.",
+    ),
     "address_lost": Kind(
         "network",
         True,

@@ -1,0 +1,21 @@
+"""The trouble ``sandboxed``: script checks inherit a sandbox in which usual programs give wrong results (systemd.exec(5))."""
+
+from __future__ import annotations
+
+import mmap
+import os
+
+from rostra.common.telemetry import troubles
+
+
+def report_sandbox() -> None:
+    """Reports the trouble if this process has one of the restrictions that can be tried without harm. They last until it ends."""
+    found = []
+    if not os.path.exists("/proc/1/stat"):
+        found.append("Processes of other users are hidden (ProtectProc).")
+    try:
+        mmap.mmap(-1, mmap.PAGESIZE, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC).close()
+    except PermissionError:
+        found.append("Node.js and Java cannot run (MemoryDenyWriteExecute).")
+    if found:
+        troubles.report("sandboxed", " ".join(found))
