@@ -14,7 +14,7 @@ from msgspec import Struct
 
 TROUBLE_TAG: Final = "trouble"
 """``trouble=clock_off,namesake:web-1``. A node without troubles has no such tag."""
-MAX_TAG_CHARACTERS: Final = 128
+MAX_TAG_CHARACTERS: Final = 160
 """All tags of a member share 512 bytes."""
 _WITHOUT_TAG: Final = ("0.1.", "0.2.", "0.3.")
 
