@@ -1288,7 +1288,7 @@ Global___SetKeysRequest: _TypeAlias = SetKeysRequest  # noqa: Y015
 
 @_typing.final
 class SetKeysResponse(_message.Message):
-    """SetKeysResponse is sent when the keys are on disk and in use."""
+    """SetKeysResponse says that the keys are on disk and in use."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from typing import Final
 
 from msgspec.structs import replace
@@ -28,16 +27,16 @@ def has_begun(store: Store) -> bool:
     return store.access.bootstraps.get(ONLY) is not None
 
 
-def next_first_token(store: Store, first: FirstTokens, now_ns: int) -> SetAccess | BeginAccess | None:
+def next_first_token(store: Store, first: FirstTokens, accessor_id: str, now_ns: int) -> SetAccess | BeginAccess | None:
     """The command that creates the next of the first tokens; None if that is over. The management token comes last: so nobody can delete
     an invitation before the log says that they were all made."""
     if has_begun(store) or not first.management:
         return None
     for secret, kind in ((first.server_invitation, "servers"), (first.client_invitation, "clients")):
         if secret and store.access.tokens.find(digest(secret)) is None:
-            token = Token(str(uuid.uuid4()), secret, f"invitation for {kind}", is_local=True, create_time_ns=now_ns)
+            token = Token(accessor_id, secret, f"invitation for {kind}", is_local=True, create_time_ns=now_ns)
             return SetAccess(replace(token, invitation=Invitation(for_servers=kind == "servers")), create=True)
-    return BeginAccess(Token(str(uuid.uuid4()), first.management, "First management token"))
+    return BeginAccess(Token(accessor_id, first.management, "First management token"))
 
 
 def check_closed(store: Store, reset_index: int) -> None:

@@ -117,7 +117,7 @@ class AccessLeader:
         """The next command that creates what is missing, or None."""
         store, secret, first = self._driver.state.store, self._settings.initial_management, self._settings.first_tokens
         access = store.access
-        if first is not None and (command := next_first_token(store, first, self._clock_ns())) is not None:
+        if first is not None and (command := next_first_token(store, first, str(uuid.uuid4()), self._clock_ns())) is not None:
             return command
         if secret and access.tokens.find(digest(secret)) is None:
             return BeginAccess(Token(str(uuid.uuid4()), secret, "Master Token"), configured=True)

@@ -107,6 +107,7 @@ def _lasting(listener: Listener) -> list[Sample]:
     if listener.kind != HTTP:
         return [sample for sample in methods.SAMPLES if sample.name in STREAMS]
     waits = [each for each in routes.SAMPLES if "index" in routes.ROUTES[each.name].parameters or each.name.endswith(ENDLESS)]
+    waits = [each for each in waits if not each.name.endswith("/ca/roots")]  # the authorities need no token
     return list({each.name: each for each in reversed(waits) if not each.has_no_record and "self" not in each.line}.values())
 
 

@@ -35,7 +35,7 @@ def next_leader(world: World, **settings: str) -> AccessLeader:
 async def test_any_leader_completes_them_and_none_makes_them_again(made_before: int) -> None:
     world = await start(SETTINGS)
     for _ in range(made_before):
-        await world.role.writes.write(next_first_token(world.role.driver.state.store, FIRST, 1))
+        await world.role.writes.write(next_first_token(world.role.driver.state.store, FIRST, str(uuid.uuid4()), 1))
     leader = next_leader(world)
     assert leader.awaits_invitations
     await leader._step()
