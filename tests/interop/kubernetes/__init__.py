@@ -1,0 +1,1 @@
+"""Tests with the real API server of Kubernetes."""
