@@ -9,6 +9,7 @@ Packages, each of which imports only those above it:
 ``filters``         filter expressions
 ``backup``          the format of backup files
 ``programs``        programs that an agent runs
+``kubernetes``      a client for the API of Kubernetes
 ``watches``         what a watch asks for, and what its handler gets
 ``admission``       the text of an invitation, and the files of an admitted node
 ``role_clients``    a client for each contract in ``rostra.v1``

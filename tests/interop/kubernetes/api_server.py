@@ -65,7 +65,8 @@ def running(folder: Path) -> Iterator[ApiServer]:
     port, store, peer = free_port(), f"http://{HOST}:{free_port()}", f"http://{HOST}:{free_port()}"
     etcd = ["etcd", f"--listen-client-urls={store}", f"--advertise-client-urls={store}", f"--listen-peer-urls={peer}",
             f"--initial-advertise-peer-urls={peer}", f"--initial-cluster=default={peer}"]  # fmt: skip
-    server = [str(PROGRAMS / "kube-apiserver"), f"--etcd-servers={store}", f"--bind-address={HOST}", f"--advertise-address={HOST}", f"--secure-port={port}",
+    server = [str(PROGRAMS / "kube-apiserver"), f"--etcd-servers={store}",
+              f"--bind-address={HOST}", f"--advertise-address={HOST}", f"--secure-port={port}",
               "--tls-cert-file=own.crt", "--tls-private-key-file=own.key", "--client-ca-file=ca.crt", "--token-auth-file=tokens.csv",
               "--service-account-key-file=own.key", "--service-account-signing-key-file=own.key", "--service-account-issuer=test",
               "--authorization-mode=RBAC", "--disable-admission-plugins=ServiceAccount", "--endpoint-reconciler-type=none",

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
+from rostra.common.kubernetes import api, kubeconfig
 from rostra.common.programs.look_ups import read_look_up
 from rostra.errors import Unavailable
-from rostra.gossip.auto_join import k8s, kubeconfig
+from rostra.gossip.auto_join import k8s
 from rostra.gossip.auto_join.finder import Finder
 from tests.interop.kubernetes.api_server import HOST, READER, ApiServer
 
@@ -21,7 +22,7 @@ ON_PODS = ["10.1.0.1", "10.1.0.2:9301", "10.1.0.3:9302", "10.1.0.4:9303"]
 
 @pytest.fixture(scope="module")
 def cluster(api_server: ApiServer) -> ApiServer:
-    api, create = api_server.api, api_server.create
+    create = api_server.create
 
     def pod(number: int, port: str = "", *, phase: str = "Running", component: str = "server", **ports: int) -> None:
         path = "/api/v1/namespaces/shop/pods"
@@ -29,7 +30,7 @@ def cluster(api_server: ApiServer) -> ApiServer:
         container = {"name": "a", "image": "a", "ports": [{"name": "gossip", **ports}] if ports else []}
         made = create(path, f"pod-{number}", metadata=metadata, spec={"containers": [container]})
         made["status"] |= {"phase": phase, "podIP": f"10.1.0.{number}", "hostIP": f"10.2.0.{number}"}
-        api.put(f"{path}/pod-{number}/status", json=made).raise_for_status()
+        api_server.api.put(f"{path}/pod-{number}/status", json=made).raise_for_status()
 
     create("/api/v1/namespaces", "shop")
     rights = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop"
@@ -53,7 +54,7 @@ async def test_an_entry_finds_the_running_pods_that_fit_with_their_ports(cluster
 
 
 def test_the_addresses_of_the_hosts_come_with_their_ports_over_several_pages(cluster: ApiServer, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(k8s, "PODS_PER_REQUEST", 1)
+    monkeypatch.setattr(api, "ITEMS_PER_REQUEST", 1)
     pairs = {**SERVERS, "kubeconfig": cluster.kubeconfig({"tokenFile": "token"}), "host_network": "true"}
     assert list(k8s.addresses(pairs)) == ["10.2.0.1", "10.2.0.2:9301", "10.2.0.3:19302"]
     assert list(k8s.addresses({**pairs, "field_selector": "metadata.name=pod-1"})) == ["10.2.0.1"]

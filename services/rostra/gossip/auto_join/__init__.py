@@ -5,5 +5,5 @@
 The program for a provider is this package itself, so that no library of a cloud stays in the memory of the agent:
 
 ``aws``     instances of EC2 and tasks of ECS
-``k8s``     pods of Kubernetes; with ``kubeconfig``, which says how to reach its API
+``k8s``     pods of Kubernetes
 """

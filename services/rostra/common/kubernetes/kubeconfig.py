@@ -7,8 +7,9 @@ import json
 import os
 import ssl
 import subprocess
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -18,32 +19,39 @@ from rostra.common.model.addresses import host_port
 from rostra.errors import Unavailable
 
 SERVICE_ACCOUNT: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+PLUGIN_TIMEOUT_S: Final = 30.0
 
 
 class Access(NamedTuple):
-    """``token`` is empty if ``tls`` has a certificate instead."""
+    """``token`` is empty if ``tls`` has a certificate instead. ``server_name`` and ``proxy`` are empty unless a kubeconfig has them."""
 
     server: str
     tls: ssl.SSLContext
     token: str
+    server_name: str = ""
+    proxy: str = ""
+    is_from_plugin: bool = False
 
 
-def in_pod() -> Access:
+def read_access(kubeconfig: str) -> Access:
+    """Reads the file, or without one the service account. It blocks. Raises ``Unavailable`` or ``OSError``."""
+    try:
+        return _from_file(kubeconfig) if kubeconfig else _in_pod()
+    except (AttributeError, LookupError, TypeError, ValueError, RuntimeError) as error:
+        raise Unavailable(f"{kubeconfig or SERVICE_ACCOUNT} has a value of a wrong form ({type(error).__name__})") from None
+
+
+def _in_pod() -> Access:
     host, port = os.environ.get("KUBERNETES_SERVICE_HOST"), os.environ.get("KUBERNETES_SERVICE_PORT")
     if not host or not port:
-        raise Unavailable("this is not a pod, and there is no ~/.kube/config: add kubeconfig=FILE")
+        raise Unavailable("this is not a pod, and there is no ~/.kube/config: name a kubeconfig")
     token = _token((SERVICE_ACCOUNT / "token").read_text())
     return Access(f"https://{host_port(host, int(port))}", client_context(ca_file=str(SERVICE_ACCOUNT / "ca.crt")), token)
 
 
-def from_file(path: str) -> Access:
-    import yaml
-
+def _from_file(path: str) -> Access:
     file = Path(path).expanduser()
-    try:
-        document = yaml.safe_load(file.read_bytes())
-    except yaml.YAMLError:
-        document = None
+    document = _parsed(file.read_bytes())
     if not isinstance(document, dict):
         raise Unavailable(f"{path} is not a kubeconfig")
     context = _entry(document, "context", document.get("current-context"))
@@ -57,14 +65,24 @@ def from_file(path: str) -> Access:
             return b64decode(entry[f"{name}-data"]).decode()
         return Path(file.parent, entry[name]).read_text() if entry.get(name) else ""
 
-    given = _credentials_of_plugin(user["exec"], cluster, file.parent) if user.get("exec") else {}
-    tls = client_context(is_verified=not cluster.get("insecure-skip-tls-verify"), authorities=content(cluster, "certificate-authority"))
+    authorities = content(cluster, "certificate-authority")
+    given = _credentials_of_plugin(user["exec"], _cluster_info(cluster, authorities), file.parent) if user.get("exec") else {}
+    tls = client_context(is_verified=not cluster.get("insecure-skip-tls-verify"), authorities=authorities)
     if certificate := given.get("clientCertificateData") or content(user, "client-certificate"):
         _show(tls, certificate, given.get("clientKeyData") or content(user, "client-key"))
-    if name := cluster.get("tls-server-name"):
-        wrap = tls.wrap_socket
-        tls.wrap_socket = lambda sock, **_: wrap(sock, server_hostname=name)  # type: ignore[method-assign]
-    return Access(cluster.get("server", ""), tls, _token(given.get("token") or content(user, "tokenFile") or user.get("token") or ""))
+    token = _token(given.get("token") or content(user, "tokenFile") or user.get("token") or "")
+    server, name, proxy = (str(cluster.get(key) or "") for key in ("server", "tls-server-name", "proxy-url"))
+    return Access(server, tls, token, name, proxy, is_from_plugin=bool(given))
+
+
+def _parsed(text: bytes) -> object:
+    import yaml
+
+    with suppress(ValueError):  # JSON may have tabs, which PyYAML refuses
+        return json.loads(text)
+    with suppress(yaml.YAMLError):
+        return yaml.safe_load(text)
+    return None
 
 
 def _entry(document: Mapping[str, Any], kind: str, name: object) -> Mapping[str, Any]:
@@ -76,7 +94,7 @@ def _entry(document: Mapping[str, Any], kind: str, name: object) -> Mapping[str,
 
 def _token(text: str) -> str:
     token = text.strip()
-    if not (token.isascii() and token.isprintable()):  # the error of http.client would quote it
+    if not (token.isascii() and token.isprintable()):
         raise Unavailable("the token has a character that a header cannot have")
     return token
 
@@ -87,6 +105,15 @@ def _show(tls: ssl.SSLContext, certificate: str, key: str) -> None:
         tls.load_cert_chain(path, password="")
 
 
+def _cluster_info(cluster: Mapping[str, Any], authorities: str) -> Mapping[str, Any]:
+    """The cluster as a plugin gets it (https://kubernetes.io/docs/reference/config-api/client-authentication.v1/)."""
+    info = {key: cluster.get(key) for key in ("server", "tls-server-name", "insecure-skip-tls-verify", "proxy-url", "disable-compression")}
+    extensions = {each["name"]: each.get("extension") for each in cluster.get("extensions") or ()}
+    info["certificate-authority-data"] = b64encode(authorities.encode()).decode()
+    info["config"] = extensions.get("client.authentication.k8s.io/exec")
+    return {key: value for key, value in info.items() if value}
+
+
 def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any], folder: Path) -> Mapping[str, str]:
     """Runs a credential plugin, as the files of EKS, GKE and AKS have one
     (https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins)."""
@@ -95,7 +122,12 @@ def _credentials_of_plugin(plugin: Mapping[str, Any], cluster: Mapping[str, Any]
     variables = {each["name"]: each["value"] for each in plugin.get("env") or ()}
     variables["KUBERNETES_EXEC_INFO"] = json.dumps({"apiVersion": plugin.get("apiVersion"), "kind": "ExecCredential", "spec": spec})
     command = [program, *(plugin.get("args") or ())]
-    done = subprocess.run(command, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False)  # noqa: S603
+    try:
+        done = subprocess.run(  # noqa: S603
+            command, env=os.environ | variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, check=False, timeout=PLUGIN_TIMEOUT_S
+        )
+    except subprocess.TimeoutExpired:
+        raise Unavailable(f"the credential plugin {program} did not end within {PLUGIN_TIMEOUT_S:g} s") from None
     if done.returncode:
         raise Unavailable(f"the credential plugin {program} ended with {done.returncode}")
     return dict(json.loads(done.stdout)["status"])

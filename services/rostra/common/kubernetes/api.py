@@ -1,0 +1,220 @@
+"""Lists and watches of the API of Kubernetes (https://kubernetes.io/docs/reference/using-api/api-concepts/).
+
+Each request has a connection of its own. Failures are ``Unavailable`` or ``OSError``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from base64 import b64encode
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final, Generic, TypeVar
+from urllib.parse import SplitResult, unquote, urlencode, urlsplit
+
+import msgspec
+from msgspec import Raw, Struct
+
+from rostra.common.client_tls import client_context
+from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.kubernetes.kubeconfig import Access, read_access
+from rostra.common.kubernetes.proxies import PORTS, proxy_for
+from rostra.common.model.addresses import host_port
+from rostra.errors import Unavailable
+
+T = TypeVar("T")
+
+ITEMS_PER_REQUEST: Final = 100
+MAX_BYTES: Final = 64 << 20
+"""Of one page or one event."""
+TIMEOUT_S: Final = 20.0
+WATCH_S: Final = 40
+"""The server ends a watch after this time. So a connection that has died silently is noticed ``TIMEOUT_S`` later."""
+
+
+class Expired(Unavailable):
+    """Status 410: the server no longer has the version at which a watch or a list was to go on."""
+
+
+class _Version(Struct, rename={"version": "resourceVersion", "rest": "continue"}):
+    version: str = ""
+    rest: str = ""
+
+
+class _Page(Struct, Generic[T]):
+    metadata: _Version
+    items: list[T] | None
+
+
+class _Event(Struct):
+    type: str
+    object: Raw
+
+
+class _Versioned(Struct):
+    metadata: _Version
+
+
+class _Status(Struct):
+    code: int = 0
+    message: str = ""
+
+
+class Api:
+    """``kubeconfig`` is a file; empty: the service account of the pod."""
+
+    def __init__(self, kubeconfig: str) -> None:
+        self._kubeconfig = kubeconfig
+        self._kept: Access | None = None
+
+    async def pages(self, path: str, query: Mapping[str, str], kind: type[T]) -> AsyncIterator[tuple[Sequence[T], str]]:
+        """Yields the items of each page, with the version of the list."""
+        rest = ""
+        while True:
+            body = await self._get(path, {**query, "limit": str(ITEMS_PER_REQUEST), "continue": rest}, TIMEOUT_S)
+            page = _decoded(body, _Page[kind])  # type: ignore[valid-type]
+            yield page.items or (), page.metadata.version
+            if not (rest := page.metadata.rest):
+                return
+
+    async def watch(self, path: str, query: Mapping[str, str], kind: type[T], version: str, take: Callable[[T, bool], None]) -> str:
+        """Calls ``take(item, exists)`` for each change after ``version``, until the server ends the watch. Returns the version at which
+        the next watch goes on."""
+
+        def take_line(line: bytes) -> None:
+            nonlocal version
+            event = _decoded(line, _Event)
+            if event.type == "ERROR":
+                raise _refusal(_decoded(event.object, _Status))
+            if event.type != "BOOKMARK":
+                take(_decoded(event.object, kind), event.type != "DELETED")
+            version = _decoded(event.object, _Versioned).metadata.version
+
+        watching = {"watch": "true", "allowWatchBookmarks": "true", "resourceVersion": version, "timeoutSeconds": str(WATCH_S)}
+        await self._get(path, {**query, **watching}, WATCH_S + TIMEOUT_S, _Lines(take_line))
+        return version
+
+    async def _get(self, path: str, query: Mapping[str, str], timeout_s: float, lines: _Lines | None = None) -> bytes:
+        # Files are read for each request, because their tokens are replaced. What a plugin gave is kept until it fails.
+        kept, self._kept = self._kept, None
+        access = kept or await asyncio.to_thread(read_access, self._kubeconfig)
+        try:
+            async with asyncio.timeout(timeout_s):
+                response = await _request(access, f"{path}?{urlencode(query)}", lines)
+        except TimeoutError:
+            raise Unavailable(f"Kubernetes did not answer within {timeout_s:g} s") from None
+        except ExchangeError as error:
+            raise Unavailable(f"Kubernetes gave no answer: {error}") from None
+        if response.status == 401 and kept is not None:
+            return await self._get(path, query, timeout_s, lines)
+        if response.status != 200:
+            status = _Status(message=response.status_line[4:])
+            with suppress(Unavailable):
+                status = _decoded(response.tail.data, _Status)
+            raise _refusal(_Status(response.status, status.message))
+        if lines is not None and lines.error is not None:
+            raise lines.error
+        if not response.is_complete:
+            raise Unavailable(f"the answer of Kubernetes was cut off after {response.tail.total} bytes")
+        self._kept = access if access.is_from_plugin else None
+        return response.tail.data
+
+
+class _Lines(Tail):
+    """Passes on each line of a body. The parser of the body stops at an exception, but drops it; so it is kept in ``error``."""
+
+    def __init__(self, take: Callable[[bytes], None]) -> None:
+        super().__init__(0)
+        self.error: Exception | None = None
+        self._take = take
+        self._begun = bytearray()
+
+    def write(self, data: bytes) -> None:
+        self.total += len(data)
+        *ends, rest = data.split(b"\n")
+        try:
+            for end in ends:
+                self._take(bytes(self._begun) + end)
+                self._begun.clear()
+            self._begun += rest
+            if len(self._begun) > MAX_BYTES:
+                raise Unavailable(f"an event of Kubernetes has more than {MAX_BYTES} bytes")
+        except Exception as error:
+            self.error = error
+            raise
+
+
+def _decoded(data: bytes | Raw, kind: type[T]) -> T:
+    try:
+        return msgspec.json.decode(data, type=kind)
+    except (ValueError, RecursionError, msgspec.DecodeError) as error:
+        raise Unavailable(f"the answer is not one of Kubernetes: {error}") from None
+
+
+def _refusal(status: _Status) -> Unavailable:
+    return (Expired if status.code == 410 else Unavailable)(f"Kubernetes answered {status.code}: {status.message[:500]}")
+
+
+async def _request(access: Access, target: str, lines: _Lines | None) -> Response:
+    server = _url(access.server, "the server of the cluster")
+    by = access.proxy or proxy_for(server, os.environ)
+    proxy = _url(by, "the proxy") if by else None
+    target = server.path.rstrip("/") + target
+    headers = [("Host", host_port(*_place(server))), ("Accept", "application/json"), ("User-Agent", "rostra")]
+    if access.token:
+        headers.append(("Authorization", f"Bearer {access.token}"))
+    response = Response(Tail(MAX_BYTES))
+
+    def wants_body() -> bool:
+        if lines is not None and response.status == 200:
+            response.tail = lines
+        return True
+
+    reader, writer = await asyncio.open_connection(*_place(proxy or server))
+    try:
+        if proxy is not None and proxy.scheme == "https":
+            await writer.start_tls(client_context(), server_hostname=proxy.hostname)
+        if server.scheme == "https":
+            if proxy is not None:
+                await _tunnel(reader, writer, proxy, server)
+            await writer.start_tls(access.tls, server_hostname=access.server_name or server.hostname)
+        elif proxy is not None:
+            target, headers = f"http://{host_port(*_place(server))}{target}", headers + _login(proxy)
+        request = request_bytes("GET", target, headers)
+        await exchange((reader, writer), request, response, limit=MAX_BYTES if lines is None else None, wants_body=wants_body)
+    finally:
+        writer.transport.abort()
+    return response
+
+
+async def _tunnel(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, proxy: SplitResult, server: SplitResult) -> None:
+    """RFC 9110 section 9.3.6."""
+    place = host_port(*_place(server))
+    lines = [f"CONNECT {place} HTTP/1.1", f"Host: {place}", *map(": ".join, _login(proxy)), "", ""]
+    writer.write("\r\n".join(lines).encode())
+    try:
+        head = await reader.readuntil(b"\r\n\r\n")
+    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
+        raise Unavailable(f"the proxy {proxy.hostname} gave no answer") from None
+    status = head.partition(b"\r\n")[0].partition(b" ")[2][:80].decode("latin-1")
+    if not status.startswith("2"):
+        raise Unavailable(f"the proxy {proxy.hostname} answered {status}")
+
+
+def _login(proxy: SplitResult) -> list[tuple[str, str]]:
+    secret = unquote(f"{proxy.username}:{proxy.password or ''}").encode()
+    return [("Proxy-Authorization", f"Basic {b64encode(secret).decode()}")] if proxy.username else []
+
+
+def _url(text: str, what: str) -> SplitResult:
+    """The error does not quote the URL, which may have a password."""
+    with suppress(ValueError):
+        url = urlsplit(text)
+        if url.scheme in PORTS and url.hostname and url.port != 0 and url.hostname.encode("idna"):
+            return url
+    raise Unavailable(f"{what} must be a URL that begins with https:// or http://")
+
+
+def _place(url: SplitResult) -> tuple[str, int]:
+    return url.hostname or "", url.port or PORTS[url.scheme]
