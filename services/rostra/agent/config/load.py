@@ -32,6 +32,7 @@ from rostra.agent.config.rules import (
     settle_domains,
     settle_http_timeouts,
     settle_identity,
+    settle_kubernetes,
     settle_server,
     settle_watches,
 )
@@ -133,6 +134,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
     settle_etcd(merged, diagnostics)
+    settle_kubernetes(merged, diagnostics)
     settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
     voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)
     by_gossip = settle_upstreams(merged, role, diagnostics)

@@ -13,7 +13,7 @@ from rostra.agent.config.raw_values import Diagnostics, did_you_mean
 from rostra.agent.config.roles import KEEPERS, SERVER_ROLES
 from rostra.agent.config.values import shown
 from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
-from rostra.common.programs.look_ups import KEYS, LookUp, require_extra
+from rostra.common.programs.look_ups import KEYS, LookUp, kubeconfig_of, require_extra
 from rostra.common.shared_folder import own_folder
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
 
@@ -168,6 +168,22 @@ def check_look_ups(merged: Merged, diagnostics: Diagnostics) -> None:
             for key in entry.unknown_keys if isinstance(entry, LookUp) else ():
                 hint = did_you_mean(key, KEYS[entry.provider])  # the key is not quoted: it may be a part of a secret
                 diagnostics.warn(merged.origin(path), f"provider={entry.provider}: an unknown key is ignored{hint}")
+
+
+def settle_kubernetes(merged: Merged, diagnostics: Diagnostics) -> None:
+    """The processes of an agent may share their settings, so those without the local role accept them silently."""
+    values, origin = merged.values, merged.origin("kubernetes.enabled")
+    if not values["kubernetes.enabled"]:
+        return
+    if values["leave_on_terminate"] is None:  # the pods outlive a restart of the agent, so their instances must too
+        merged.derive("leave_on_terminate", False, origin)
+    if "local" in values["roles"] and (file := kubeconfig_of({"kubeconfig": values["kubernetes.kubeconfig"]})):
+        if not values["kubernetes.kubeconfig"]:
+            merged.derive("kubernetes.kubeconfig", file, origin)
+        try:
+            require_extra("yaml", "k8s", "a kubeconfig")
+        except ValueError as error:
+            diagnostics.problem(origin, f"kubernetes.kubeconfig: {error}")
 
 
 def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:

@@ -256,6 +256,18 @@ class Dns(Group, frozen=True):
     soa: Soa
 
 
+class Kubernetes(Group, frozen=True):
+    """Pods in the catalog. An empty ``node`` is the name of this node; an empty ``kubeconfig`` is the service account of the pod."""
+
+    enabled: bool
+    node: str
+    token: str
+    kubeconfig: str
+
+    def __repr__(self) -> str:
+        return f"Kubernetes(enabled={self.enabled})"
+
+
 class Queries(Group, frozen=True):
     """How long blocking queries wait."""
 
@@ -493,6 +505,7 @@ class Settings(Group, frozen=True):
     discovery: Discovery
     watches: tuple[Plan, ...]
     dns: Dns
+    kubernetes: Kubernetes
     queries: Queries
     limits: Limits
     http: Http

@@ -112,6 +112,16 @@ DNS = (
         note="an enterprise feature of Consul"),
 )  # fmt: skip
 
+KUBERNETES = (
+    Key(WORKS, "kubernetes.enabled", BOOL, False, "Register this machine's endpoints of the Services with the label rostra-sync=true.",
+        flags=("kubernetes",), field="kubernetes.enabled"),
+    Key(WORKS, "kubernetes.node", STRING, "", "Name of this machine in Kubernetes; by default the node name.", field="kubernetes.node"),
+    Key(WORKS, "kubernetes.token", Kind.SECRET, "", "ACL token that registers the endpoints; by default the one for services of "
+        "configuration files.", field="kubernetes.token", secret=True),
+    Key(WORKS, "kubernetes.kubeconfig", STRING, "", "File that says how to reach Kubernetes; by default ~/.kube/config, and without "
+        "that file the service account of the pod.", field="kubernetes.kubeconfig"),
+)  # fmt: skip
+
 QUERIES = (
     Key(WORKS, "default_query_time", DURATION, 300.0, "Wait time of a blocking query that sets none.",
         flags=("default-query-time",), field="queries.default_query_time_s", minimum=0.001),
