@@ -3,6 +3,7 @@
 ``role``           the role as one object: builds and runs the parts below
 ``servicer``       AgentService: converts between proto and domain types
 ``definitions``    services and checks from configuration files
+``sources``        services from elsewhere, such as containers
 ``guard``          what a request may do with this node, by the rights of its token
 ``driver``         asyncio shell: passes changes, check results and time to the core, and the core's changes to ``push`` and ``runs``
 ``changes``        makes changes of registrations durable before they take effect

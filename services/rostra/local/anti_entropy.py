@@ -180,7 +180,7 @@ class AntiEntropy:
             return  # the catalog may have a better status than critical, and sessions that depend on it
         if here is None:
             self._output_due.pop(key, None)
-            if key in self._there and key != _SERF_HEALTH_KEY:
+            if key in self._there and key != _SERF_HEALTH_KEY and not self._may_return(there):
                 self._differing[key] = None
         elif there is None or not same(there, here):
             self._output_due.pop(key, None)
@@ -192,6 +192,12 @@ class AntiEntropy:
         else:
             self._state.note_sent(here)
             self._output_due.pop(key, None)
+
+    def _may_return(self, there: Entry | None) -> bool:
+        """Whether the entry is a service from before the start whose source has not answered yet, or a check of such a service."""
+        if isinstance(there, Check):
+            there = self._there.get(catalog_key(node_service_key(there.service_id)))
+        return isinstance(there, Service) and self._state.may_be_defined(there) and self._state.service(there.id) is None
 
     def _note_token(self, key: str, here: Service | Check) -> None:
         if token := self._state.token(here):

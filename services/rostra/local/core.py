@@ -19,10 +19,10 @@ from rostra.common.model.catalog import Check, HealthStatus, Node, Service, main
 from rostra.common.model.proxies import with_upstream_types
 from rostra.common.model.rules import check_service_and_checks
 from rostra.common.model.topics import SEPARATOR, node_check_key, node_service_key
-from rostra.errors import BadRequest, NotFound
+from rostra.errors import BadRequest, Conflict, NotFound
 from rostra.local.checks.alias import alias_outcome
-from rostra.local.records import MANY, CheckState, Registered, ServiceState, after_run, with_status
-from rostra.local.rules import check_size, name_checks, validated, with_tagged_addresses
+from rostra.local.records import EXTERNAL_SOURCE, MANY, STATED, CheckState, Origin, Registered, ServiceState, after_run, with_status
+from rostra.local.rules import check_size, name_checks, refuse_reserved_ids, validated, with_tagged_addresses
 from rostra.local.spellings import Spellings, catalog_key
 
 MAINTENANCE: Final = "maintenance"
@@ -40,8 +40,8 @@ NO_TOKENS: Final[Mapping[str, str]] = {}
 
 @dataclass(frozen=True, slots=True)
 class Definitions:
-    """Services with their checks, and further checks, from the configuration files. ``tokens`` has the secrets of those that name a token,
-    by key."""
+    """Services with their checks, and further checks, from the configuration files or from one origin of another source. ``tokens`` has
+    the secrets of those that name a token, by key."""
 
     services: Sequence[tuple[Service, Sequence[Check]]] = ()
     checks: Sequence[Check] = ()
@@ -69,6 +69,14 @@ class LocalState:
         self._has_awaited = False
         self._defined_services: frozenset[str] = frozenset()
         self._defined_checks: frozenset[str] = frozenset()
+        self._origins: dict[str, Origin] = {}
+        """The origin of each entry that a source other than the files defines, by key."""
+        self._keys_of: dict[Origin, tuple[str, ...]] = {}
+        self._awaited_sources: frozenset[str] = frozenset()
+        self._early_checks: dict[str, Registered] = {}
+        """Stored checks, such as maintenance, whose service an awaited source may still define, by key."""
+        self._early_heartbeats: dict[str, tuple[HealthStatus, str, float]] = {}
+        """Status, output and end of stored heartbeats whose check an awaited source may still define, by ID."""
         self._output_max_size = output_max_size
         self._changes: set[str] = set()
         self._tokens: dict[str, str] = {}
@@ -85,6 +93,10 @@ class LocalState:
         other._aliases = dict(self._aliases)
         other._timed = dict(self._timed)
         other._spellings = self._spellings.copy()
+        other._origins = dict(self._origins)
+        other._keys_of = dict(self._keys_of)
+        other._early_checks = dict(self._early_checks)
+        other._early_heartbeats = dict(self._early_heartbeats)
         other._changes = set()
         other._tokens = dict(self._tokens)
         other._first_outputs = dict(self._first_outputs)
@@ -142,8 +154,18 @@ class LocalState:
         return self._tokens.get(node_check_key(entry.check_id)) or self._tokens.get(node_service_key(entry.service_id), "")
 
     def is_defined(self, entry: Service | Check) -> bool:
-        """Whether a configuration file defines the entry."""
-        return entry.id in self._defined_services if isinstance(entry, Service) else entry.check_id in self._defined_checks
+        """Whether a configuration file or another source defines the entry."""
+        if isinstance(entry, Service):
+            return entry.id in self._defined_services or node_service_key(entry.id) in self._origins
+        return entry.check_id in self._defined_checks or node_check_key(entry.check_id) in self._origins
+
+    def has_origin(self, origin: Origin) -> bool:
+        """Whether any entry is from this origin."""
+        return origin in self._keys_of
+
+    def may_be_defined(self, there: Service) -> bool:
+        """Whether a service in the catalog is from a source that is still awaited."""
+        return there.meta.get(EXTERNAL_SOURCE) in self._awaited_sources
 
     def count(self) -> tuple[int, int]:
         """Returns the numbers of services and checks."""
@@ -159,15 +181,17 @@ class LocalState:
         return sorted(found, key=lambda check: check.check_id)
 
     def registered(self) -> dict[str, Registered]:
-        """Returns the registrations that must survive a restart, by key: all except those defined in configuration files."""
-        keys = (*map(node_service_key, self._services), *map(node_check_key, self._checks))
+        """Returns the registrations that must survive a restart, by key: all except those that a source defines."""
+        keys = (*map(node_service_key, self._services), *map(node_check_key, self._checks), *self._early_checks)
         return {key: found for key in keys if (found := self.registration(key)) is not None}
 
     def registration(self, key: str) -> Registered | None:
         """Returns one entry of ``registered``."""
         kind, _, name = key.partition(SEPARATOR)
         record = self._services.get(name) if kind == "service" else self._checks.get(name)
-        if record is None or name in (self._defined_services if kind == "service" else self._defined_checks):
+        if record is None:
+            return self._early_checks.get(key)
+        if key in self._origins or name in (self._defined_services if kind == "service" else self._defined_checks):
             return None
         return Registered(record.registered, self._tokens.get(key, ""))
 
@@ -204,26 +228,14 @@ class LocalState:
     ) -> None:
         """Adds or replaces a service with its checks. ``replace_checks`` removes the service's checks that are not in ``checks``. ``token``
         replaces that of an earlier registration."""
-        if not service.name:
-            raise BadRequest("Missing service name", field="Name")
-        if service.id in self._own:
-            raise BadRequest(f"service ID {service.id!r} belongs to the agent itself", field="ID")
-        named = [validated(check) for check in name_checks(service, checks)]
-        service = with_tagged_addresses(with_upstream_types(service))
-        check_service_and_checks(self.node.name, service, named)
-        check_size(service, named, MAX_OUTPUT_BYTES)
+        service, named = self._accepted(service, checks)
+        self._refuse_if_from_source(*_keys(service, named))
         if replace_checks:
             kept = {check.check_id for check in named}
             for check_id in self._of_service.get(service.id, ()):
                 if check_id not in kept:
                     self._drop_check(check_id)
-        self._services[service.id] = ServiceState(service, service)
-        self._keep_token(node_service_key(service.id), token)
-        self._spellings.add(node_service_key(service.id), service.id)
-        self._changes.add(node_service_key(service.id))
-        self._reconsider_namesakes(service.id)
-        for check_id in self._of_service.get(service.id, ()):
-            self._amend(check_id, service_name=service.name, service_tags=service.tags)
+        self._hold_service(service, token)
         for check in named:
             self._hold(check, now, token)
         self._follow_aliases(now)
@@ -232,6 +244,7 @@ class LocalState:
         """Removes a service with its checks. Raises ``NotFound``."""
         if service_id not in self._services:
             raise NotFound(f'Unknown service ID "{service_id}"')
+        self._refuse_if_from_source(node_service_key(service_id))
         self._drop_service(service_id)
         self._follow_aliases(now)
 
@@ -244,6 +257,7 @@ class LocalState:
         check_size(None, [check], MAX_OUTPUT_BYTES)
         if check.service_id and check.service_id not in self._services:
             raise BadRequest(f'ServiceID "{check.service_id}" does not exist', field="ServiceID")
+        self._refuse_if_from_source(node_check_key(check.check_id))
         self._hold(check, now, token)
         self._follow_aliases(now)
 
@@ -251,6 +265,7 @@ class LocalState:
         """Removes a check. Raises ``NotFound``."""
         if check_id not in self._checks:
             raise NotFound(f'Unknown check ID "{check_id}"')
+        self._refuse_if_from_source(node_check_key(check_id))
         self._drop_check(check_id)
         self._follow_aliases(now)
 
@@ -271,13 +286,29 @@ class LocalState:
             self._drop_check(check_id)
         self._follow_aliases(now)
 
-    def define(self, definitions: Definitions, now: float) -> None:
-        """Applies the definitions of the configuration files, and removes what only the previous definitions had. A definition replaces
-        a registration with the same ID. Checks that exist already keep their status."""
+    def define(self, definitions: Definitions, now: float, origin: Origin | None = None) -> None:
+        """Applies the definitions of ``origin``, or of the configuration files, and removes what only its previous definitions had. Checks
+        that exist already keep their status, unless they have the type ``STATED``.
+
+        A file takes an ID from a registration, and from an origin, which then loses all its entries. An origin takes none: this raises
+        ``Conflict``. An origin has only services, and its cost does not depend on the number of other entries."""
+        if origin is not None:
+            self._define_origin(definitions, now, origin)
+            return
         other = self.copy()
-        other._define(definitions, now)
+        other._define_files(definitions, now)
         other._changes |= self._changes
         vars(self).update(vars(other))
+
+    def await_source(self, source: str) -> None:
+        """Keeps what may belong to services of this source from before the start, until ``stop_awaiting``. Call it before ``restore``."""
+        self._awaited_sources |= {source}
+
+    def stop_awaiting(self, source: str) -> None:
+        self._awaited_sources -= {source}
+        if not self._awaited_sources:
+            self._changes.update(self._early_checks)
+            self._early_checks, self._early_heartbeats = {}, {}
 
     def restore(
         self, services: Iterable[Service], checks: Iterable[Check], now: float, tokens: Mapping[str, str] = NO_TOKENS
@@ -294,15 +325,19 @@ class LocalState:
                 except BadRequest as error:
                     refused.append(error)
         for check in checks:
-            if check.check_id not in self._defined_checks and (not check.service_id or check.service_id in self._services):
-                check = replace(check, status=HealthStatus.CRITICAL, output="")
+            has_owner = not check.service_id or check.service_id in self._services
+            if check.check_id not in self._defined_checks and (has_owner or self._awaited_sources):
+                key, check = node_check_key(check.check_id), replace(check, status=HealthStatus.CRITICAL, output="")
                 try:
                     check_service_and_checks(self.node.name, None, [check])
-                    token = tokens.get(node_check_key(check.check_id), "")
-                    self._hold(check if check.type == MAINTENANCE else validated(check), now, token)
-                    self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
+                    check = check if check.type == MAINTENANCE else validated(check)
                 except BadRequest as error:
                     refused.append(error)
+                    continue
+                if has_owner:
+                    self._restore_check(check, now, tokens.get(key, ""))
+                else:
+                    self._early_checks[key] = Registered(check, tokens.get(key, ""))
         self._follow_aliases(now)
         return refused
 
@@ -325,7 +360,9 @@ class LocalState:
     def restore_ttl(self, check_id: str, status: HealthStatus, output: str, left_s: float, now: float) -> None:
         """Restores the last heartbeat from before a restart. It expires in ``left_s`` seconds, or after the check's TTL if that is less."""
         record = self._checks.get(check_id)
-        if record is not None and record.check.definition.ttl_s:
+        if record is None and self._awaited_sources:
+            self._early_heartbeats[check_id] = status, output, now + left_s
+        elif record is not None and record.check.definition.ttl_s:
             self._live_until(check_id, now + min(left_s, record.check.definition.ttl_s))
             self._set(check_id, status, output, now)
             self._first_outputs[check_id] = False  # the first one is that of the next heartbeat
@@ -397,6 +434,7 @@ class LocalState:
             if record.check.service_id
             and record.critical_since is not None
             and 0 < record.check.definition.deregister_critical_service_after_s < now - record.critical_since
+            and node_service_key(record.check.service_id) not in self._origins
         }
         return list(found)
 
@@ -407,10 +445,92 @@ class LocalState:
 
     # Internals
 
-    def _define(self, definitions: Definitions, now: float) -> None:
+    def _accepted(self, service: Service, checks: Sequence[Check]) -> tuple[Service, list[Check]]:
+        """Returns the service and its checks with their defaults. Raises ``BadRequest``."""
+        if not service.name:
+            raise BadRequest("Missing service name", field="Name")
+        if service.id in self._own:
+            raise BadRequest(f"service ID {service.id!r} belongs to the agent itself", field="ID")
+        named = [check if check.type == STATED else validated(check) for check in name_checks(service, checks)]
+        service = with_tagged_addresses(with_upstream_types(service))
+        check_service_and_checks(self.node.name, service, named)
+        check_size(service, named, MAX_OUTPUT_BYTES)
+        return service, named
+
+    def _holders(self, key: str) -> list[Origin | None]:
+        """Returns the origin of each entry that has this key in any case; None for one of a file or a request."""
+        kind = key.partition(SEPARATOR)[0]
+        return [self._origins.get(f"{kind}{SEPARATOR}{each}") for each in self._spellings.latest_first(key)]
+
+    def _refuse_if_from_source(self, *keys: str) -> None:
+        for key in keys if self._origins else ():
+            for origin in filter(None, self._holders(key)):
+                raise BadRequest(f"{_named(key)} belongs to {origin.name}, and changes only with it; maintenance is possible", field="ID")
+
+    def _define_origin(self, definitions: Definitions, now: float, origin: Origin) -> None:
+        assert not definitions.checks
+        services = [self._accepted(service, checks) for service, checks in definitions.services]
+        refuse_reserved_ids([check for _, checks in services for check in checks])
+        keys = tuple(key for service, checks in services for key in _keys(service, checks))
+        self._refuse_taken(keys, origin)
+        # Nothing below raises, so the state needs no copy.
+        for key in set(self._keys_of.pop(origin, ())).difference(keys):
+            del self._origins[key]
+            kind, _, name = key.partition(SEPARATOR)
+            if kind == "service":
+                self._drop_service(name)
+            elif name in self._checks:
+                self._drop_check(name)
+        if keys:
+            self._keys_of[origin] = keys
+            self._origins.update(dict.fromkeys(keys, origin))
+        for service, checks in services:
+            before = self._services.get(service.id)
+            if before is None or before.registered != service:
+                self._hold_service(service, definitions.tokens.get(node_service_key(service.id), ""))
+            for check in checks:
+                if check.check_id not in self._checks or self._checks[check.check_id].registered != check:
+                    self._hold(check, now, definitions.tokens.get(node_check_key(check.check_id), ""))
+                    if check.type == STATED:
+                        self._set(check.check_id, check.status, check.output[: self.output_max_size(check)], now)
+            if before is None:
+                self._take_early(service.id, now)
+        self._follow_aliases(now)
+
+    def _refuse_taken(self, keys: Sequence[str], origin: Origin) -> None:
+        seen = set()
+        for key in keys:
+            if catalog_key(key) in seen:
+                raise BadRequest(f"{_named(key)} is used twice", field="ID")
+            seen.add(catalog_key(key))
+            if catalog_key(key) in self._own_entries:
+                raise BadRequest(f"{_named(key)} belongs to the agent itself", field="ID")
+            for other in self._holders(key):
+                if other != origin:
+                    raise Conflict(f"{_named(key)} belongs to {other.name if other else 'a configuration file or a request'}")
+
+    def _take_early(self, service_id: str, now: float) -> None:
+        """Gives a service of a source the checks and heartbeats that it had before the start."""
+        for key, early in list(self._early_checks.items()):
+            if isinstance(early.entry, Check) and early.entry.service_id == service_id:
+                del self._early_checks[key]
+                if early.entry.check_id not in self._checks:
+                    self._restore_check(early.entry, now, early.token)
+        for check_id in self._of_service.get(service_id, ()):
+            if (heartbeat := self._early_heartbeats.pop(check_id, None)) is not None and heartbeat[2] > now:
+                self.restore_ttl(check_id, heartbeat[0], heartbeat[1], heartbeat[2] - now, now)
+
+    def _restore_check(self, check: Check, now: float, token: str) -> None:
+        self._hold(check, now, token)
+        self._checks[check.check_id] = replace(self._checks[check.check_id], successes=MANY)
+
+    def _define_files(self, definitions: Definitions, now: float) -> None:
         services = {service.id: (service, name_checks(service, checks)) for service, checks in definitions.services}
         checks = [replace(check, check_id=check.check_id or check.name) for check in definitions.checks]
         check_ids = {check.check_id for check in checks} | {check.check_id for _, named in services.values() for check in named}
+        for key in (*map(node_service_key, services), *map(node_check_key, check_ids)):
+            for origin in filter(None, self._holders(key)):
+                self._define_origin(Definitions(), now, origin)
         for check_id in self._defined_checks - check_ids:
             if check_id in self._checks:
                 self._drop_check(check_id)
@@ -420,6 +540,7 @@ class LocalState:
         for service, named in services.values():
             self.register_service(service, named, now=now)
         for check in checks:
+            self._refuse_if_from_source(node_service_key(check.service_id))  # the next start would fail: the service comes later
             self.register_check(check, now)
         for key, token in definitions.tokens.items():
             self._keep_token(key, token)
@@ -430,6 +551,15 @@ class LocalState:
             self._tokens[key] = token
         else:
             self._tokens.pop(key, None)
+
+    def _hold_service(self, service: Service, token: str) -> None:
+        self._services[service.id] = ServiceState(service, service)
+        self._keep_token(node_service_key(service.id), token)
+        self._spellings.add(node_service_key(service.id), service.id)
+        self._changes.add(node_service_key(service.id))
+        self._reconsider_namesakes(service.id)
+        for check_id in self._of_service.get(service.id, ()):
+            self._amend(check_id, service_name=service.name, service_tags=service.tags)
 
     def _hold(self, check: Check, now: float, token: str = "") -> None:
         """Adds or replaces a check. An existing check keeps its status and its counters, so that a repeated registration does not make it
@@ -541,3 +671,12 @@ class LocalState:
                 changed |= self._set(check_id, outcome.status, output, now)
             if not changed:
                 return
+
+
+def _keys(service: Service, checks: Iterable[Check]) -> list[str]:
+    return [node_service_key(service.id), *(node_check_key(check.check_id) for check in checks)]
+
+
+def _named(key: str) -> str:
+    kind, _, name = key.partition(SEPARATOR)
+    return f"{kind} ID {name!r}"

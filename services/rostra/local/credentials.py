@@ -57,7 +57,7 @@ class CredentialRules:
         return _first_to_last(self._tokens.for_agent) if self._tokens is not None else ANONYMOUS
 
     def for_registration(self, own: str, *, is_defined: bool) -> Credentials:
-        """``own``: the token that made the registration; empty: none. ``is_defined``: a configuration file has made it."""
+        """``own``: the token that made the registration; empty: none. ``is_defined``: a file or another source has made it."""
         tokens = self._tokens
         if tokens is None:
             return _first_to_last(own, "", is_bound=bool(own))

@@ -123,6 +123,15 @@ class LocalDriver:
         raises, nothing has changed."""
         await self._push.wait_until_synced(await self._changes.make(make))
 
+    async def change_here(self, make: Change) -> None:
+        """As ``change``, but does not wait for the catalog."""
+        await self._changes.make(make)
+
+    async def stop_awaiting(self, source: str) -> None:
+        """Removes what is left of this source from before the start, here and in the catalog. Raises as ``change`` does."""
+        await self._changes.make(lambda state, now: state.stop_awaiting(source))
+        self._push.compare_soon()
+
     def rights_changed(self) -> None:
         """Sends what the catalog has refused again. Call it when tokens or their rights have changed."""
         self._push.rights_changed()

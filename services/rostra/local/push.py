@@ -175,11 +175,11 @@ class Push:
                 continue
             if seen not in ("", reading.views[0].history):
                 self._has_new_history = True
-                self._compare_soon()
+                self.compare_soon()
             seen = reading.views[0].history
 
-    def _compare_soon(self) -> None:
-        """A random delay spreads the comparisons of all nodes."""
+    def compare_soon(self) -> None:
+        """Schedules a full comparison. A random delay spreads the comparisons of all nodes."""
         delay_s = self._population() * SPREAD_S * self._rng.random()
         self._compare_at = min(self._compare_at, asyncio.get_running_loop().time() + delay_s)
         self._news.set()
@@ -204,10 +204,10 @@ class Push:
                 self._holder = holder  # the first registration
             if holder != self._holder:
                 self._holder_changed.set()
-                self._compare_soon()
+                self.compare_soon()
                 await asyncio.sleep(UNDISTURBED_S)  # older servers let two machines take the entry from each other
             elif before is not None and loads != before[0]:
-                self._compare_soon()
+                self.compare_soon()
 
     async def _keep_in_line(self) -> None:
         loop = asyncio.get_running_loop()

@@ -12,6 +12,18 @@ from rostra.common.model.catalog import Check, HealthStatus, Service
 MANY: Final = 1 << 30
 """More consecutive results than any threshold requires."""
 
+STATED: Final = "stated"
+"""Type of a check that nobody runs: its source states status and output, with each definition."""
+EXTERNAL_SOURCE: Final = "external-source"
+"""Key in the metadata of a service, whose value is the name of its source."""
+
+
+class Origin(Struct, frozen=True):
+    """One thing of a source that has services. ``name`` is for people, and unique in the source: ``container web-1``."""
+
+    source: str
+    name: str
+
 
 class Registered(Struct, frozen=True):
     """A registration as it survives a restart. ``token`` is the secret of the token that made it; empty: a token of the agent applies."""

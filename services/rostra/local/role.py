@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -29,11 +29,14 @@ from rostra.local.watched_writer import WatchedWriter
 from rostra.views.callers import Callers
 from rostra.views.reader import Reader, Writer
 
+if TYPE_CHECKING:
+    from rostra.local.sources.feed import Feed, Source
+
 
 class LocalSettings(Struct, frozen=True):
     """``folder`` has the stored registrations; None: nothing is stored. ``services`` and ``checks`` come from configuration files. Their
     checks may be scripts if either permission is set. Registered script checks need ``enable_script_checks``. ``is_moving``: the node
-    moves from Consul, and its restarts must end no session."""
+    moves from Consul, and its restarts must end no session. ``sources`` define further services."""
 
     folder: Path | None = None
     services: Sequence[Mapping[str, Any]] = ()
@@ -45,6 +48,7 @@ class LocalSettings(Struct, frozen=True):
     discard_check_output: bool = False
     tls_for_checks: OwnTls | None = None
     is_moving: bool = False
+    sources: Sequence[Source] = ()
 
 
 class LocalRole:
@@ -83,6 +87,11 @@ class LocalRole:
             tokens=tokens,
             tls_for_checks=settings.tls_for_checks,
         )
+        self._feeds: list[Feed] = []
+        if settings.sources:
+            from rostra.local.sources import feed  # only a node with a source pays for it
+
+            self._feeds = [feed.Feed(source, self._driver) for source in settings.sources]
         self._orders = Orders(self._driver, servers, tokens)
         self._events = EventLog(state, gossip, self._orders.notice)
         self.event_servicer = EventServicer(self._events, callers)
@@ -111,12 +120,16 @@ class LocalRole:
         await self._driver.change(lambda state, now: state.define(definitions, now))
         self._driver.state.discard_output = discard_check_output
         self._settings = settings
+        for feed in self._feeds:
+            feed.files_changed()
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as group:
             group.create_task(self._driver.run(), name="local: driver")
             group.create_task(self._events.run(), name="local: events")
             group.create_task(self._orders.run(), name="local: orders")
+            for feed in self._feeds:
+                group.create_task(feed.run(), name="local: source")
 
     async def stop(self) -> None:
         """Waits for the write in progress and closes the files."""

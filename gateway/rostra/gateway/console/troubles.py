@@ -19,6 +19,8 @@ WELL: Final = {
     "progress": "No server reports that its disk or its catalog hangs.",
 }
 """By subject, the text if there is no trouble."""
+OPTIONAL: Final = ("sources",)
+"""Subjects that most clusters do not use. They have a verdict only while there is a trouble."""
 NEWER: Final = Kind("progress", False, "It reports a trouble that this version does not know.", "Run rostra status on that node.")
 
 
@@ -43,9 +45,10 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
     )
     older = sum(not reports_troubles(member.tags) for member in living)
     note = f" Nodes of an older version, which report nothing: {older:,}." if older else ""
-    return {
+    verdicts = {
         subject: _found(sight, subject, own, others) or sight.lack or Verdict(State.PASSING, text + note) for subject, text in WELL.items()
     }
+    return verdicts | {subject: found for subject in OPTIONAL if (found := _found(sight, subject, own, others))}
 
 
 def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:

@@ -96,6 +96,18 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The server does not store or apply the entries of the log.",
         "Check its disk and its catalog process. The log says which of them hangs.",
     ),
+    "source_silent": Kind(
+        "sources",
+        False,
+        "A source of services does not answer, so its instances may be out of date.",
+        "Check that the container engine or the API of Kubernetes runs, and that the agent may use it.",
+    ),
+    "left_out": Kind(
+        "sources",
+        False,
+        "A container or a Service of Kubernetes is not registered as it asks.",
+        "Correct its labels, annotations or ports. The agent's log has every reason.",
+    ),
 }
 
 

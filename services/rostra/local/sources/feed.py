@@ -1,0 +1,250 @@
+"""Applies the complete lists of a source to this node's state, and handles the silence of the source.
+
+A source only says what exists now. So no lost event can leave a stale instance, and nothing needs to be stored.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import math
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
+from typing import Final, Protocol
+
+from msgspec import Struct
+from msgspec.structs import replace
+from prometheus_client import Gauge
+
+from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.topics import node_service_key
+from rostra.common.telemetry import troubles
+from rostra.errors import BadRequest, Conflict, RostraError
+from rostra.local.core import Definitions, LocalState
+from rostra.local.driver import LocalDriver
+from rostra.local.records import EXTERNAL_SOURCE, STATED, Origin
+
+log = logging.getLogger("rostra.local")
+
+PATIENCE_S: Final = 60.0
+"""For this long, the instances of a source that does not answer stay as they are: its containers can outlive a restart of an engine."""
+RETRY_S: Final = 5.0
+"""Interval of new tries while an ID is taken or the disk fails, and pause after a source has failed with an exception."""
+AT_ONCE: Final = 16
+"""Instances in one step of the event loop. A group is never divided."""
+MAX_TEXT: Final = 200
+"""Most characters of a name or a reason in the log, an error or a trouble."""
+
+_GROUPS = Gauge("rostra_local_source_groups", "Containers or Services of a source: registered, or left_out", ["source", "state"])
+_UP = Gauge("rostra_local_source_up", "Whether a source of services answers", ["source"])
+
+
+class Group(Struct, frozen=True):
+    """The instances of one container, or of one Service: all are accepted, or none. ``name`` is for people, and unique in the source:
+    ``container web-1``. ``problem`` says why the source itself has left out some instances, or all."""
+
+    name: str
+    services: Sequence[tuple[Service, Sequence[Check]]] = ()
+    problem: str = ""
+
+
+def stated_check(check_id: str, name: str, status: HealthStatus, output: str) -> Check:
+    """Returns a check that nobody runs. It has this status until the source delivers another one."""
+    return Check("", check_id, name, status=status, output=output, type=STATED)
+
+
+class Receiver(Protocol):
+    """What a source calls. Neither method waits or raises."""
+
+    def deliver(self, groups: Iterable[Group]) -> None:
+        """Replaces all groups, and ends a silence. A group that is the same object as before costs almost nothing."""
+
+    def fail(self, reason: str) -> None:
+        """Begins or continues a silence, which lasts until the next ``deliver``. ``reason`` is a sentence that names what was asked."""
+
+
+class Source(Protocol):
+    @property
+    def name(self) -> str:
+        """Every instance gets it as the metadata ``external-source``. After a start, this tells which ones in the catalog must stay."""
+
+    @property
+    def token(self) -> str:
+        """The secret that registers the instances; empty: the token for services of configuration files."""
+
+    async def run(self, receiver: Receiver) -> None:
+        """Runs until it is cancelled."""
+
+
+class Feed:
+    """Runs one source. Create it before the driver loads the stored registrations."""
+
+    def __init__(self, source: Source, driver: LocalDriver) -> None:
+        self._source = source
+        self._driver = driver
+        self._wanted: dict[str, Group] | None = None
+        self._applied: dict[str, Group] = {}
+        """The last group of each name that was given to the state, whatever the result."""
+        self._problems: dict[str, str] = {}
+        self._blocked: set[str] = set()
+        """Names of the groups that want an ID of somebody else."""
+        self._silence = ""
+        self._patient_until = math.inf
+        self._is_awaited = True
+        self._news = asyncio.Event()
+        driver.state.await_source(source.name)
+
+    def deliver(self, groups: Iterable[Group]) -> None:
+        if self._silence:
+            log.info("source answers again", extra={"source": self._source.name})
+        self._wanted = {group.name: group for group in groups}
+        self._silence, self._patient_until = "", math.inf
+        self._news.set()
+
+    def fail(self, reason: str) -> None:
+        if not self._silence:
+            log.warning("source does not answer", extra={"source": self._source.name, "reason": printable(reason)})
+        self._silence = printable(reason) or "No reason is known."
+        self._patient_until = min(self._patient_until, asyncio.get_running_loop().time() + PATIENCE_S)
+        self._news.set()
+
+    def files_changed(self) -> None:
+        """Call it after a reload: a file may have taken an ID of a group, or given one up."""
+        self._blocked |= {
+            name for name, group in self._applied.items() if group.services and not self._driver.state.has_origin(self._origin(name))
+        }
+        self._news.set()
+
+    async def run(self) -> None:
+        """Runs until it is cancelled."""
+        loop = asyncio.get_running_loop()
+        if self._wanted is None:
+            self._patient_until = loop.time() + PATIENCE_S
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._run_source(), name=f"source: {self._source.name}")
+            while True:
+                self._news.clear()
+                is_overdue = self._patient_until <= loop.time()
+                is_done = await self._catch_up(is_overdue=is_overdue)
+                self._report(is_overdue=is_overdue)
+                deadline = min(math.inf if is_overdue else self._patient_until, math.inf if is_done else loop.time() + RETRY_S)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(deadline if deadline < math.inf else None):
+                        await self._news.wait()
+
+    async def _run_source(self) -> None:
+        while True:
+            try:
+                await self._source.run(self)
+            except Exception as error:  # a bug in a source must not stop the agent
+                log.exception("source failed", extra={"source": self._source.name})
+                self.fail(f"{type(error).__name__}: {error}")
+            await asyncio.sleep(RETRY_S)
+
+    async def _catch_up(self, *, is_overdue: bool) -> bool:
+        """Applies what differs from the last list. Returns False if something needs another try."""
+        has_list, wanted = self._wanted is not None, self._wanted or {}
+        if is_overdue:
+            doubt = f"The status is not known. {self._silence}"
+            wanted = {name: _doubted(group, doubt) for name, group in wanted.items()}
+        gone = [Group(name) for name in self._applied if name not in wanted]
+        changed = [group for name, group in wanted.items() if (old := self._applied.get(name)) is not group and old != group]
+        blocked = set(self._blocked)
+        is_done = await self._apply([*gone, *changed])  # removals first: they free IDs
+        if gone or changed:
+            blocked = self._blocked
+        is_done &= await self._apply([wanted[name] for name in sorted(blocked) if name in wanted])
+        if self._is_awaited and is_done and (has_list or is_overdue):
+            with contextlib.suppress(RostraError):
+                await self._driver.stop_awaiting(self._source.name)
+                self._is_awaited = False
+            is_done = not self._is_awaited
+        return is_done and not self._blocked
+
+    async def _apply(self, groups: Sequence[Group]) -> bool:
+        """Returns False if a change could not be made. Only the removal of a stored check, such as maintenance, needs the disk."""
+        is_done = True
+        for some in _slices(groups):
+            refusals: dict[str, RostraError] = {}
+            try:
+                await self._driver.change_here(partial(self._define, some, refusals))
+            except RostraError as error:
+                if len(some) == 1:
+                    log.error("change of a source is not applied", extra={"origin": printable(some[0].name), "reason": error})
+                is_done &= len(some) > 1 and all([await self._apply([group]) for group in some])
+                continue
+            for group in some:
+                self._note(group, refusals.get(group.name))
+            await asyncio.sleep(0)
+        return is_done
+
+    def _define(self, groups: Sequence[Group], refusals: dict[str, RostraError], state: LocalState, now: float) -> None:
+        mark = {EXTERNAL_SOURCE: self._source.name}
+        for group in groups:
+            services = [(replace(service, meta={**service.meta, **mark}), checks) for service, checks in group.services]
+            tokens = {node_service_key(service.id): self._source.token for service, _ in services}
+            try:
+                state.define(Definitions(services, tokens=tokens), now, self._origin(group.name))
+            except (BadRequest, Conflict) as error:
+                refusals[group.name] = error
+                state.define(Definitions(), now, self._origin(group.name))
+
+    def _origin(self, name: str) -> Origin:
+        return Origin(self._source.name, name)
+
+    def _note(self, group: Group, refusal: RostraError | None) -> None:
+        name, problem = group.name, printable(str(refusal or group.problem))
+        if problem and problem != self._problems.get(name):
+            log.warning("left out", extra={"source": self._source.name, "origin": printable(name), "reason": problem})
+        self._applied[name], self._problems[name] = group, problem
+        if not problem:
+            del self._problems[name]
+            if not group.services:
+                del self._applied[name]
+        self._blocked.add(name) if isinstance(refusal, Conflict) else self._blocked.discard(name)
+
+    def _report(self, *, is_overdue: bool) -> None:
+        source = self._source.name
+        _UP.labels(source).set(self._wanted is not None and not self._silence)
+        _GROUPS.labels(source, "registered").set(len(self._applied) - len(self._problems))
+        _GROUPS.labels(source, "left_out").set(len(self._problems))
+        if is_overdue or (self._silence and self._wanted is None):  # without any answer, a setting is probably wrong
+            troubles.report("source_silent", self._silence or f"The source {source} has given no list yet.", source=source)
+        else:
+            troubles.clear("source_silent", source=source)
+        if self._problems:
+            first, *others = sorted(self._problems)
+            more = f" Also {len(others):,} more: {printable(', '.join(others))}." if others else ""
+            troubles.report("left_out", f"{printable(first)}: {self._problems[first].rstrip('.')}.{more}", source=source)
+        else:
+            troubles.clear("left_out", source=source)
+
+
+def printable(text: str) -> str:
+    """Returns the beginning of a stranger's text, with control characters escaped."""
+    shown = "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text[: MAX_TEXT + 1])
+    return shown if len(shown) <= MAX_TEXT else f"{shown[:MAX_TEXT]}..."
+
+
+def _doubted(group: Group, output: str) -> Group:
+    """Turns each stated check that passes into a warning. A critical one stays critical."""
+
+    def doubted(check: Check) -> Check:
+        is_trusted = check.type == STATED and check.status is HealthStatus.PASSING
+        return replace(check, status=HealthStatus.WARNING, output=output) if is_trusted else check
+
+    return replace(group, services=[(service, [doubted(check) for check in checks]) for service, checks in group.services])
+
+
+def _slices(groups: Iterable[Group]) -> Iterator[list[Group]]:
+    some: list[Group] = []
+    count = 0
+    for group in groups:
+        some.append(group)
+        count += len(group.services) or 1
+        if count >= AT_ONCE:
+            yield some
+            some, count = [], 0
+    if some:
+        yield some

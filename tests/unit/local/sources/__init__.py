@@ -1,0 +1,1 @@
+"""Sources of services beside the configuration files."""
