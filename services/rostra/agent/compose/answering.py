@@ -51,6 +51,7 @@ from rostra.views.upstreams import Upstreams
 if TYPE_CHECKING:
     from rostra.dns.explainer import DatacenterReaders
     from rostra.gateway.role import GatewayRole
+    from rostra.local.sources.feed import Source
     from rostra.xds.assignments import Assignments
 
 _DOWN_POLICIES: Final = {
@@ -123,6 +124,16 @@ def _joins(settings: Settings) -> Sequence[str]:
     return tuple(dict.fromkeys((*settings.join.start_join, *settings.join.retry_join)))
 
 
+def _sources(assembly: Assembly) -> Sequence[Source]:
+    sources: list[Source] = []
+    if (kubernetes := assembly.settings.kubernetes).enabled:
+        from rostra.common.kubernetes.api import Api
+        from rostra.local.sources.pods import Pods
+
+        sources.append(Pods(Api(kubernetes.kubeconfig), kubernetes.node or assembly.identity.name, kubernetes.token, assembly.rng))
+    return sources
+
+
 def _build_local(assembly: Assembly) -> None:
     from rostra.local.role import LocalRole, LocalSettings
 
@@ -152,6 +163,7 @@ def _build_local(assembly: Assembly) -> None:
             check_output_max_size=settings.discovery.check_output_max_size,
             discard_check_output=settings.discovery.discard_check_output,
             tls_for_checks=AgentTls(own, settings.tls.server_name) if settings.tls.for_checks and own is not None else None,
+            sources=_sources(assembly),
         ),
         reader=LimitedReader(assembly.hub, assembly.hub.callers, TOKEN.get) if settings.acl.enabled else assembly.hub,
         writer=assembly.hub,

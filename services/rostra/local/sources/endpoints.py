@@ -1,0 +1,211 @@
+"""Maps Services and EndpointSlices of Kubernetes to the instances of one machine (docs/guides/use/pods.md).
+
+The types have only the fields that matter here, so nothing else of an object is decoded or kept
+(https://kubernetes.io/docs/reference/kubernetes-api/service-resources/).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from msgspec import Struct, field
+from msgspec.structs import replace
+
+from rostra.common.model.catalog import Check, HealthStatus, Service, ServiceAddress, ServicePort, Weights
+from rostra.common.model.rules import MAX_PORT, MAX_PORTS, MAX_WEIGHT
+from rostra.errors import BadRequest
+from rostra.local.sources.feed import Group, stated_check
+
+ANNOTATION: Final = "consul.hashicorp.com/service-"
+"""The beginning of all annotations that are read."""
+
+
+class _Object(Struct, frozen=True, rename="camel"):
+    pass
+
+
+class Name(_Object, frozen=True):
+    name: str = ""
+    namespace: str = ""
+
+    @property
+    def key(self) -> str:
+        return f"{self.namespace}/{self.name}"
+
+
+class Port(_Object, frozen=True):
+    """Of a Service or of a slice, which share the name. In a slice, ``port`` is that of the pod."""
+
+    name: str = ""
+    port: int = 0
+    node_port: int = 0
+
+
+class ServiceName(Name, frozen=True):
+    annotations: dict[str, str] = {}
+
+
+class Spec(_Object, frozen=True):
+    type: str = "ClusterIP"
+    ports: tuple[Port, ...] = ()
+    ip_families: tuple[str, ...] = ()
+
+
+class KubeService(_Object, frozen=True):
+    metadata: ServiceName
+    spec: Spec = Spec()
+
+    def reduced(self) -> KubeService:
+        """Without the annotations of others; that of ``kubectl apply`` repeats the whole object."""
+        ours = {key: value for key, value in self.metadata.annotations.items() if key.startswith(ANNOTATION)}
+        return replace(self, metadata=replace(self.metadata, annotations=ours))
+
+
+class Conditions(_Object, frozen=True):
+    """The API defines a missing ``ready`` as true."""
+
+    ready: bool = True
+    terminating: bool = False
+
+
+class Endpoint(_Object, frozen=True):
+    addresses: tuple[str, ...]
+    conditions: Conditions = Conditions()
+    node_name: str = ""
+    target_ref: Name = Name()
+
+    @property
+    def state(self) -> str:
+        return "terminating" if self.conditions.terminating else "ready" if self.conditions.ready else "not ready"
+
+
+class SliceLabels(_Object, frozen=True):
+    service: str = field(default="", name="kubernetes.io/service-name")
+
+
+class SliceName(Name, frozen=True):
+    labels: SliceLabels = SliceLabels()
+
+
+class Slice(_Object, frozen=True):
+    metadata: SliceName
+    address_type: str
+    endpoints: tuple[Endpoint, ...] | None = None
+    ports: tuple[Port, ...] | None = None
+
+    def of_machine(self, node: str) -> Slice | None:
+        """With only the endpoints of that machine; None if it has none."""
+        own = tuple(each for each in self.endpoints or () if each.node_name == node and each.addresses)
+        return replace(self, endpoints=own) if own and self.address_type in ("IPv4", "IPv6") else None
+
+
+class _Pod(Struct):
+    """What all slices of a Service say about one pod. It is in one slice for each IP version, and in two while it moves between slices."""
+
+    addresses: dict[str, str] = {}
+    ports: dict[str, int] = {}
+    state: str = "ready"
+
+
+def groups_of(services: Mapping[str, KubeService], slices: Iterable[Slice]) -> list[Group]:
+    """Returns one group for each Service with endpoints in the slices. ``services`` are by ``Name.key``."""
+    by_service: dict[str, list[Slice]] = {}
+    for each in sorted(slices, key=lambda each: each.metadata.name):
+        by_service.setdefault(Name(each.metadata.labels.service, each.metadata.namespace).key, []).append(each)
+    groups = []
+    for key in sorted(by_service.keys() & services.keys()):
+        try:
+            groups.append(Group(f"Service {key}", _instances(services[key], _pods(by_service[key]))))
+        except BadRequest as error:
+            groups.append(Group(f"Service {key}", problem=str(error)))
+    return groups
+
+
+def _pods(slices: Iterable[Slice]) -> Mapping[str, _Pod]:
+    pods: dict[str, _Pod] = {}
+    for each in slices:
+        for endpoint in each.endpoints or ():
+            pod = pods.setdefault(endpoint.target_ref.name or endpoint.addresses[0], _Pod())
+            pod.addresses.setdefault(each.address_type, endpoint.addresses[0])
+            pod.ports |= {port.name: port.port for port in each.ports or () if port.port}
+            if endpoint.state != "ready":  # if slices disagree, it is not known which one is newer
+                pod.state = endpoint.state
+    return pods
+
+
+def _instances(service: KubeService, pods: Mapping[str, _Pod]) -> list[tuple[Service, list[Check]]]:
+    spec, common = service.spec, _common(service)
+    chosen, number = _chosen_port(service)
+    if chosen is not None:  # a pod lacks a port if the Service names a target port that its containers do not have
+        pods = {name: pod for name, pod in pods.items() if chosen.name in pod.ports}
+        if not pods:
+            raise BadRequest(f"no pod on this machine has the target of the port {chosen.name or chosen.port}")
+    node_ports = {port.name: port.node_port for port in spec.ports if port.node_port}
+    if node_ports and spec.type in ("NodePort", "LoadBalancer"):  # a load balancer may have no node ports
+        ready = sum(pod.state == "ready" for pod in pods.values())
+        instance = _with_ports(common, node_ports, chosen, number)
+        return [_checked(instance, f"{ready} of {len(pods)} pods on this machine are ready.", is_ready=ready > 0)]
+    found = []
+    for name, pod in sorted(pods.items()):
+        instance = _with_ports(replace(common, id=f"{common.id}:{name}"), pod.ports, chosen, number)
+        address = next(pod.addresses[family] for family in (*spec.ip_families, "IPv4", "IPv6") if family in pod.addresses)
+        tagged = {
+            f"{network}_{family.lower()}": ServiceAddress(each, instance.port)
+            for family, each in pod.addresses.items()
+            for network in ("lan", "wan")
+        }
+        instance = replace(instance, address=address, tagged_addresses=tagged)
+        found.append(_checked(instance, f"{name} is {pod.state}.", is_ready=pod.state == "ready"))
+    return found
+
+
+def _common(service: KubeService) -> Service:
+    """What all instances of a Service share."""
+    name, namespace = service.metadata.name, service.metadata.namespace
+    given = {key.removeprefix(ANNOTATION): value for key, value in service.metadata.annotations.items() if key.startswith(ANNOTATION)}
+    tags = [each.strip().replace("\\,", ",") for each in re.split(r"(?<!\\),", given.get("tags", ""))]
+    meta = {key.removeprefix("meta-"): value for key, value in given.items() if key.startswith("meta-")}
+    weight = _number(given.get("weight", "1"), MAX_WEIGHT)
+    if not weight:
+        raise BadRequest(f"{ANNOTATION}weight: expected a number from 1 to {MAX_WEIGHT}, got {given['weight']!r}")
+    return Service(
+        id=f"k8s:{namespace}:{name}",
+        name=given.get("name", "").strip() or f"{name}-{namespace}",
+        tags=tuple(dict.fromkeys(filter(None, ("k8s", *tags)))),
+        meta={**meta, "external-k8s-ns": namespace},
+        weights=Weights(passing=weight),
+    )
+
+
+def _chosen_port(service: KubeService) -> tuple[Port | None, int]:
+    """Returns a port of the Service, or else the number to register as it is; 0 for a headless Service without ports."""
+    ports, text = service.spec.ports, service.metadata.annotations.get(f"{ANNOTATION}port", "").strip()
+    if number := _number(text, MAX_PORT):
+        return None, number
+    chosen = next((port for port in ports if text in ("", port.name)), None)
+    if text and chosen is None:
+        raise BadRequest(f"{ANNOTATION}port: {text!r} is neither the name of a port of the Service nor a number from 1 to {MAX_PORT}")
+    return chosen, 0
+
+
+def _with_ports(instance: Service, ports: Mapping[str, int], chosen: Port | None, number: int) -> Service:
+    if chosen is None:
+        return replace(instance, port=number)
+    if chosen.name not in ports:
+        raise BadRequest(f"the port {chosen.name} has no node port")
+    named: Sequence[ServicePort] = ()
+    if 1 < len(ports) <= MAX_PORTS:
+        named = [ServicePort(name, port, name == chosen.name) for name, port in sorted(ports.items()) if name]
+    return replace(instance, port=ports[chosen.name], ports=tuple(named) if chosen.name else ())
+
+
+def _checked(instance: Service, output: str, *, is_ready: bool) -> tuple[Service, list[Check]]:
+    status = HealthStatus.PASSING if is_ready else HealthStatus.CRITICAL
+    return instance, [stated_check(f"service:{instance.id}", "kubernetes", status, output)]
+
+
+def _number(text: str, most: int) -> int:
+    """0 unless the text is a number from 1 to ``most``."""
+    return int(text) if re.fullmatch(r"\s*[0-9]{1,5}\s*", text, re.ASCII) and int(text) <= most else 0
