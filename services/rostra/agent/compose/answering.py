@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -131,6 +132,14 @@ def _sources(assembly: Assembly) -> Sequence[Source]:
         from rostra.local.sources.pods import Pods
 
         sources.append(Pods(Api(kubernetes.kubeconfig), kubernetes.node or assembly.identity.name, kubernetes.token, assembly.rng))
+    if (containers := assembly.settings.containers).enabled:
+        from rostra.local.checks.dialing import Dialer
+        from rostra.local.checks.docker_engine import DockerEngine
+        from rostra.local.sources.container_instances import Rules
+        from rostra.local.sources.containers import Containers
+
+        rules = Rules(assembly.identity.name, assembly.identity.address, containers.all, containers.network)
+        sources.append(Containers(DockerEngine(os.environ, Dialer()), rules, containers.token))
     return sources
 
 

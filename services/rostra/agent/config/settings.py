@@ -198,6 +198,15 @@ class Discovery(Group, frozen=True):
     discard_check_output: bool
 
 
+class Containers(Group, frozen=True):
+    """Which containers of this machine are registered, and how."""
+
+    enabled: bool
+    all: bool
+    network: str
+    token: str
+
+
 class Soa(Group, frozen=True):
     """Numbers of the SOA record."""
 
@@ -503,6 +512,7 @@ class Settings(Group, frozen=True):
     autopilot: Autopilot
     gossip: Gossip
     discovery: Discovery
+    containers: Containers
     watches: tuple[Plan, ...]
     dns: Dns
     kubernetes: Kubernetes

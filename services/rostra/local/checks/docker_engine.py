@@ -8,7 +8,7 @@ and ``key.pem`` come from the folder ``DOCKER_CERT_PATH``, or else ``~/.docker``
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -48,11 +48,18 @@ class DockerEngine:
 
     async def stream(self, method: str, path: str, body: object, tail: Tail, *, limit: int | None = None) -> int:
         """Returns the status, and writes the body to ``tail``: all of it, or a little more than ``limit`` bytes."""
+        return (await self._exchange(method, path, body, tail, limit)).status
+
+    async def get(self, path: str, tail: Tail, *, limit: int | None = None) -> Response:
+        """As ``stream``. The result also says whether the body is complete."""
+        return await self._exchange("GET", path, None, tail, limit)
+
+    async def _exchange(self, method: str, path: str, body: object, tail: Tail, limit: int | None) -> Response:
         payload = b"" if body is None else msgspec.json.encode(body)
         request = request_bytes(method, path, [("Host", "docker"), ("Content-Type", "application/json")], payload)
         response = Response(tail)
         await exchange(await self._connect(), request, response, limit=limit)
-        return response.status
+        return response
 
     async def _connect(self) -> Streams:
         scheme, separator, path = self._host.partition("://")
@@ -72,6 +79,22 @@ class DockerEngine:
         if self._has_tls and self._tls is None:
             self._tls = _client_tls(self._certificates)
         return await self._dialer.connect(host, port, self._tls)
+
+
+class Lines(Tail):
+    """Calls ``take`` with each line of a body as it arrives. Of a longer line, it gets the first ``limit`` bytes."""
+
+    def __init__(self, take: Callable[[bytes], None], limit: int) -> None:
+        super().__init__(limit)
+        self._take = take
+
+    def write(self, data: bytes) -> None:
+        self.total += len(data)
+        *ends, rest = data.split(b"\n")
+        for end in ends:
+            self._take(bytes(self._kept + end)[: self._limit])
+            self._kept.clear()
+        self._kept += rest[: self._limit - len(self._kept)]
 
 
 def _client_tls(folder: Path) -> Tls:

@@ -147,7 +147,7 @@ class Feed:
         has_list, wanted = self._wanted is not None, self._wanted or {}
         if is_overdue:
             doubt = f"The status is not known. {self._silence}"
-            wanted = {name: _doubted(group, doubt) for name, group in wanted.items()}
+            wanted = {name: doubted(group, doubt) for name, group in wanted.items()}
         gone = [Group(name) for name in self._applied if name not in wanted]
         changed = [group for name, group in wanted.items() if (old := self._applied.get(name)) is not group and old != group]
         blocked = set(self._blocked)
@@ -227,14 +227,14 @@ def printable(text: str) -> str:
     return shown if len(shown) <= MAX_TEXT else f"{shown[:MAX_TEXT]}..."
 
 
-def _doubted(group: Group, output: str) -> Group:
+def doubted(group: Group, output: str) -> Group:
     """Turns each stated check that passes into a warning. A critical one stays critical."""
 
-    def doubted(check: Check) -> Check:
+    def turned(check: Check) -> Check:
         is_trusted = check.type == STATED and check.status is HealthStatus.PASSING
         return replace(check, status=HealthStatus.WARNING, output=output) if is_trusted else check
 
-    return replace(group, services=[(service, [doubted(check) for check in checks]) for service, checks in group.services])
+    return replace(group, services=[(service, [turned(check) for check in checks]) for service, checks in group.services])
 
 
 def _slices(groups: Iterable[Group]) -> Iterator[list[Group]]:

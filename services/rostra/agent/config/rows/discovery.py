@@ -42,6 +42,13 @@ DISCOVERY = (
         flags=("check_output_max_size",), field="discovery.check_output_max_size", minimum=1),
     Key(WORKS, "discard_check_output", BOOL, False, "Do not store the output of checks.", field="discovery.discard_check_output",
         reloadable=True),
+    Key(WORKS, "containers.enabled", BOOL, False, "Register this machine's containers by their labels; DOCKER_HOST names the engine.",
+        flags=("containers",), field="containers.enabled"),
+    Key(WORKS, "containers.all", BOOL, False, "Also register containers without labels, if they publish a port.", field="containers.all"),
+    Key(WORKS, "containers.network", STRING, "", "Register a container's address in this network, and its inner ports.",
+        field="containers.network"),
+    Key(WORKS, "containers.token", Kind.SECRET, "", "Secret of the token that registers containers; by default that for services of "
+        "configuration files.", field="containers.token", secret=True),
     Key(WORKS, "discovery_max_stale", DURATION, 0.0, "Reads of catalog and health that name no consistency are stale reads, until the "
         "last contact with a leader is older than this; 0 for never.", field="queries.discovery_max_stale_s", minimum=0),
     Key(WORKS, "watches", Kind.LIST, (), "Programs to run, or URLs to call, when a key, a service, a check or a node changes.",

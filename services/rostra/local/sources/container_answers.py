@@ -1,0 +1,71 @@
+"""The parts of the Docker Engine API's answers that the source of containers reads (https://docs.docker.com/reference/api/engine/).
+
+Docker and Podman write ``null`` for many empty lists and tables.
+"""
+
+from __future__ import annotations
+
+from msgspec import Raw, Struct
+
+
+class _Answer(Struct, frozen=True, rename="pascal"):
+    pass
+
+
+class Health(_Answer, frozen=True):
+    status: str = ""
+
+
+class State(_Answer, frozen=True):
+    status: str
+    health: Health | None = None
+
+
+class Config(_Answer, frozen=True):
+    image: str = ""
+    env: list[str] | None = None
+    labels: dict[str, str] | None = None
+    exposed_ports: dict[str, Raw] | None = None
+    stop_signal: str = ""
+
+
+class HostConfig(_Answer, frozen=True):
+    network_mode: str = ""
+
+
+class Binding(_Answer, frozen=True):
+    host_ip: str = ""
+    host_port: str = ""
+
+
+class Network(Struct, frozen=True, rename={"ipv4": "IPAddress", "ipv6": "GlobalIPv6Address"}):
+    ipv4: str = ""
+    ipv6: str = ""
+
+
+class NetworkSettings(_Answer, frozen=True):
+    ports: dict[str, list[Binding] | None] | None = None
+    networks: dict[str, Network] | None = None
+
+
+class Container(_Answer, frozen=True):
+    """The answer of ``GET /containers/ID/json``."""
+
+    name: str
+    state: State
+    config: Config
+    host_config: HostConfig = HostConfig()
+    network_settings: NetworkSettings = NetworkSettings()
+
+
+class Actor(Struct, frozen=True, rename={"id": "ID", "attributes": "Attributes"}):
+    id: str = ""
+    attributes: dict[str, str] | None = None
+
+
+class Event(_Answer, frozen=True):
+    """One line of ``GET /events``."""
+
+    type: str = ""
+    action: str = ""
+    actor: Actor = Actor()

@@ -1,0 +1,139 @@
+"""Agents register the containers of real Podman engines, as docs/guides/use/containers.md says."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import dns.exception
+import dns.message
+import dns.query
+import httpx
+import psutil
+import pytest
+
+from tests.support.waiting import eventually
+
+from ...process.pages.page import blocks
+from ..stack.isolation import BINARIES, ROOT
+from .podman import LIMIT_S, NETWORK, Machine, machines, with_podman
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(400)]
+
+ROSTRA = Path(sys.executable).with_name("rostra")
+MANAGEMENT, CONTAINERS = "0b3f1c52-7d0a-4c55-9a51-3a1f0e6c2d01", "6e1d9a74-2b8c-4f30-8c17-5d4b7a9e0f02"
+
+
+def from_guide(language: str) -> list[str]:
+    found = blocks(ROOT / "docs/guides/use/containers.md")
+    return [each.text.replace("10.0.0.", f"{NETWORK}.").replace("\\\n", "") for each in found if each.language == language]
+
+
+def in_dns(machine: Machine, name: str) -> list[int] | None:
+    """Returns the ports of a service; None if the agent does not answer."""
+    try:
+        answer = dns.query.tcp(dns.message.make_query(f"{name}.service.consul", "SRV"), machine.address, 5, 8600)
+    except (OSError, EOFError, dns.exception.Timeout):
+        return None
+    return sorted(each.port for records in answer.answer for each in records)
+
+
+def wait_for(what: str, condition: Callable[[], object]) -> None:
+    """Prints how long it took, for a run with ``-s``."""
+    started = time.monotonic()
+    eventually(condition, LIMIT_S, what)
+    print(f"{what}: {time.monotonic() - started:.2f} s")
+
+
+@with_podman
+def test_dns_follows_the_containers_with_access_control_and_through_restarts() -> None:
+    with machines(1) as (one,), httpx.Client(base_url=f"http://{one.address}:8500/v1", headers={"X-Consul-Token": MANAGEMENT}) as api:
+
+        def start_agent() -> psutil.Process:
+            tokens = {"initial_management": MANAGEMENT, "agent": MANAGEMENT, "dns": MANAGEMENT}
+            settings = {"acl": {"enabled": True, "default_policy": "deny", "tokens": tokens}, "containers": {"token": CONTAINERS}}
+            (one.folder / "agent.json").write_text(json.dumps(settings))
+            words = shlex.split(from_guide("sh")[0].splitlines()[0], comments=True)[1:]
+            entered = one.spawn(ROSTRA, *words, "-config-file=agent.json", f"-client={one.address}")
+            eventually(lambda: in_dns(one, "consul") == [8300], LIMIT_S, "the agent answers")
+            return psutil.Process(entered.pid).children()[0]
+
+        def instance() -> dict[str, Any]:
+            [found] = api.get("/catalog/service/web").json()
+            return found
+
+        def sources() -> str:
+            return "".join(each["text"] for each in api.get("/console/status").json()["verdicts"] if each["subject"] == "sources")
+
+        agent, sleeper = start_agent(), (one.busybox(), "sleep", "1000")
+        api.put("/acl/policy", json={"Name": "containers", "Rules": from_guide("hcl")[0]}).raise_for_status()
+        api.put("/acl/token", json={"SecretID": CONTAINERS, "Policies": [{"Name": "containers"}]}).raise_for_status()
+        one.podman("run", "-d", "--name=wrong", "--network=host", "-lSERVICE_81_NAME=wrong", "-lSERVICE_CHECK_SCRIPT=true", *sleeper)
+        settings = ("-lSERVICE_NAME=web", "-eSERVICE_PASSWORD=secret", "--health-cmd=test ! -e /ill", "--health-retries=1")
+        one.podman("run", "-d", "--name=web", "-p8080:80", *settings, *sleeper)
+        wait_for("registered", lambda: api.get("/catalog/service/web").json())
+        assert (in_dns(one, "web"), instance()["ServiceMeta"]) == ([], {"external-source": "docker"})
+        one.podman("healthcheck", "run", "web")
+        wait_for("healthy, and in DNS", lambda: in_dns(one, "web") == [8080])
+        wait_for("the status names the wrong one", lambda: "container wrong: SERVICE_CHECK_SCRIPT is refused" in sources())
+        refused = api.put("/agent/service/deregister/machine-1:web:80")
+        assert (refused.status_code, "belongs to container web" in refused.text) == (400, True)
+
+        before = instance()
+        one.stop_engine()
+        agent.kill()
+        agent.wait(LIMIT_S)
+        start_agent()
+        wait_for("the status names the engine", lambda: "The container engine does not answer" in sources())
+        one.start_engine()
+        wait_for("the engine is back", lambda: "machine-1:web:80" in api.get("/agent/services").json())
+        assert (instance(), in_dns(one, "web")) == (before, [8080])
+
+        one.podman("exec", "web", "touch", "/ill")
+        subprocess.run(one.inside("podman", "healthcheck", "run", "web"), env=one.environment, capture_output=True, check=False)
+        wait_for("unhealthy, and out of DNS", lambda: in_dns(one, "web") == [])
+        one.podman("kill", "web")
+        wait_for("killed, and out of the catalog", lambda: api.get("/catalog/service/web").json() == [])
+
+
+@pytest.mark.skipif(not os.environ.get("TESTS_FULL_SIZE"), reason="runs with TESTS_FULL_SIZE=1")
+@pytest.mark.interop(str(BINARIES / "traefik"))
+@with_podman
+def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
+    agents, traefik = from_guide("sh")
+    with machines(2) as both, httpx.Client(base_url=f"http://{both[0].address}:8000", headers={"Host": "shop.example"}) as client:
+        one, two = both
+
+        def answers() -> set[str]:
+            """The host names of the containers that get twelve requests, and every failure."""
+            try:
+                return {each.text.strip() if each.is_success else "error" for each in (client.get("/hostname") for _ in range(12))}
+            except httpx.TransportError:
+                return {"error"}
+
+        for machine, line in zip(both, agents.splitlines(), strict=True):
+            machine.spawn(ROSTRA, *shlex.split(line, comments=True)[1:])
+            machine.podman("commit", machine.podman("create", machine.busybox(), "httpd", "-f", "-h", "/etc"), "localhost/shop")
+            (machine.folder / "compose.yaml").write_text(from_guide("yaml")[0])
+            machine.compose(machine.folder / "compose.yaml", "up", "-d")
+        one.spawn(BINARIES / "traefik", *shlex.split(traefik)[1:])
+        here, there = (machine.podman("ps", "--quiet").split() for machine in both)
+        assert len(here) == len(there) == 2
+        wait_for("all four replicas answer", lambda: answers() == {*here, *there})
+
+        two.podman("kill", there[0])
+        wait_for("a killed container gets no request", lambda: answers() == {*here, there[1]})
+        two.kill()
+        passing = ("busybox", "wget", "-qO-", "127.0.0.1:8500/v1/health/service/web?passing")
+        wait_for(
+            "a killed machine has no passing instance",
+            lambda: [each["Node"]["Node"] for each in json.loads(one.run(*passing))] == [one.name] * 2,
+        )
+        wait_for("and gets no request", lambda: answers() == set(here))
