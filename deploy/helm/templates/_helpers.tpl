@@ -1,0 +1,145 @@
+{{/* The labels of a component. Selectors and claims cannot be changed, so these must stay as they are. */}}
+{{- define "rostra.labels" -}}
+app.kubernetes.io/name: rostra
+app.kubernetes.io/component: {{ . }}
+{{- end }}
+
+{{- define "rostra.image" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end }}
+
+{{/* The ports of a server. In the machine's network, it leaves the usual ones to the client agent there. */}}
+{{- define "rostra.serverPorts" -}}
+{{- $shift := ternary 10 0 .Values.servers.hostNetwork -}}
+serf_lan: {{ add 8301 $shift }}
+http: {{ add 8500 $shift }}
+grpc: {{ add 8502 $shift }}
+dns: {{ add 8600 $shift }}
+metrics: {{ add 9107 $shift }}
+{{- end }}
+
+{{/* The configuration that servers and clients share. */}}
+{{- define "rostra.sharedConfig" -}}
+data_dir: /var/lib/rostra
+retry_join: ["rostra-server.{{ .Release.Namespace }}.svc:{{ (include "rostra.serverPorts" . | fromYaml).serf_lan }}"]
+retry_interval: 5s
+{{- if eq .Values.security "own" }}
+acl: {enabled: true, default_policy: deny}
+tls:
+  internal_rpc:
+    ca_file: /run/secrets/rostra/ca.pem
+    cert_file: /run/secrets/rostra/cert.pem
+    key_file: /run/secrets/rostra/key.pem
+    verify_incoming: true
+    verify_server_hostname: true
+{{- end }}
+{{- end }}
+
+{{/* The files of a ConfigMap, in the order in which an agent reads them. Takes the root, a component's values, and its configuration. */}}
+{{- define "rostra.configFiles" -}}
+{{- $root := index . 0 -}}
+1-chart.json: {{ merge (index . 2 | fromYaml) (include "rostra.sharedConfig" $root | fromYaml) | toPrettyJson | toYaml }}
+{{- range $name, $extra := dict "2-all" $root.Values.extraConfig "3-own" (index . 1).extraConfig }}
+{{- if and $extra (kindIs "string" $extra) }}
+{{ $name }}.hcl: {{ quote $extra }}
+{{- else if $extra }}
+{{ $name }}.json: {{ toPrettyJson $extra | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The flags that name the configuration, and the Secret. Takes the root, and the flag for security: init. */}}
+{{- define "rostra.configFlags" -}}
+{{- $security := (index . 0).Values.security -}}
+- -config-dir=/etc/rostra.d
+{{- if eq $security "init" }}
+- {{ index . 1 }}
+{{- else if eq $security "own" }}
+- -config-file=/run/secrets/rostra/secrets.hcl
+{{- else }}
+- -config-dir=/run/secrets/rostra
+{{- end }}
+{{- end }}
+
+{{/* What all pods have. Takes the root, and a component's values. */}}
+{{- define "rostra.pod" -}}
+enableServiceLinks: false
+terminationGracePeriodSeconds: 60
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- with (index . 0).Values.image.pullSecrets }}
+imagePullSecrets:
+{{- range . }}
+  - name: {{ quote . }}
+{{- end }}
+{{- end }}
+{{- range $key, $value := pick (index . 1) "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" "affinity" "topologySpreadConstraints" }}
+{{- if $value }}
+{{ dict $key $value | toYaml }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The volumes beside "data". Takes the root, a component's values, its name, and the only key that security: init mounts. */}}
+{{- define "rostra.volumes" -}}
+{{- $security := (index . 0).Values.security -}}
+- name: config
+  configMap: {name: rostra-{{ index . 2 }}}
+- name: {{ include "rostra.secretVolume" (index . 0) }}
+  secret:
+    secretName: {{ quote (index . 1).secret }}
+    defaultMode: 0440
+    {{- if eq $security "init" }}
+    items: [{key: {{ index . 3 }}, path: {{ index . 3 }}}]
+    {{- else if eq $security "none" }}
+    optional: true
+    {{- end }}
+- name: tmp
+  emptyDir: {}
+{{- with (index . 1).extraVolumes }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
+{{/* An open cluster keeps the name from the manifests of version 0.3. With another one, Helm would leave that volume in their pods. */}}
+{{- define "rostra.secretVolume" -}}
+{{ ternary "gossip-key" "secrets" (eq .Values.security "none") }}
+{{- end }}
+
+{{/* What all containers of an agent have. Takes the root, a component's values, and the name of the port for probes. */}}
+{{- define "rostra.container" -}}
+{{ include "rostra.image" (index . 0) }}
+# Ready: its roles serve, and a leader is known. Alive: the event loop turns, with or without a leader.
+readinessProbe:
+  httpGet: {path: /health/ready, port: {{ index . 2 }}}
+  periodSeconds: 5
+  timeoutSeconds: 3
+livenessProbe:
+  httpGet: {path: /health/live, port: {{ index . 2 }}}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+startupProbe:
+  httpGet: {path: /health/live, port: {{ index . 2 }}}
+  periodSeconds: 2
+  timeoutSeconds: 2
+  failureThreshold: 300
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+volumeMounts:
+  - {name: data, mountPath: /var/lib/rostra}
+  - {name: config, mountPath: /etc/rostra.d, readOnly: true}
+  - {name: {{ include "rostra.secretVolume" (index . 0) }}, mountPath: /run/secrets/rostra, readOnly: true}
+  - {name: tmp, mountPath: /tmp}
+  {{- with (index . 1).extraVolumeMounts }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}

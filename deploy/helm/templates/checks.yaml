@@ -1,0 +1,30 @@
+{{- /* Values that contradict each other. values.schema.json checks each value by itself. */ -}}
+{{- $servers := .Values.servers }}
+{{- $clients := .Values.clients }}
+{{- if and $servers.etcd.endpoints (eq .Values.security "init") }}
+{{- fail "servers.etcd.endpoints: a cluster of \"rostra init\" cannot keep its log on etcd. Set security=own" }}
+{{- end }}
+{{- if and $clients.enabled (eq $clients.secret $servers.secret) (ne .Values.security "none") }}
+{{- fail "clients.secret: it must differ from servers.secret, which gives full control of the cluster" }}
+{{- end }}
+{{- if and $clients.registerPods (not $clients.enabled) }}
+{{- fail "clients.registerPods: the client agents register the pods. Set clients.enabled=true" }}
+{{- end }}
+{{- if and .Values.networkPolicy.enabled $servers.hostNetwork }}
+{{- fail "networkPolicy.enabled: a NetworkPolicy has no effect with servers.hostNetwork. Use the firewall of the machines" }}
+{{- end }}
+{{- if and .Values.networkPolicy.enabled $clients.enabled (not .Values.networkPolicy.agents) }}
+{{- fail "networkPolicy.agents: name the networks of the machines, or their client agents cannot reach the servers" }}
+{{- end }}
+{{- if and .Values.backups.secret (not (hasPrefix "s3://" .Values.backups.to)) }}
+{{- fail "backups.secret: it is for S3. Set backups.to=s3://BUCKET/PREFIX" }}
+{{- end }}
+{{- if hasPrefix "/" .Values.backups.to }}
+{{- $isMounted := false }}
+{{- range append $servers.extraVolumeMounts (dict "mountPath" "/var/lib/rostra") }}
+{{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $.Values.backups.to))) }}
+{{- end }}
+{{- if not $isMounted }}
+{{- fail "backups.to: this folder is on no volume. Add one to servers.extraVolumes and servers.extraVolumeMounts" }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,147 @@
+{{- define "rostra.serverConfig" -}}
+{{- $servers := .Values.servers }}
+{{- $ports := omit (include "rostra.serverPorts" . | fromYaml) "metrics" -}}
+server: true
+ui_config: {enabled: {{ .Values.ui }}}
+client_addr: {{ ternary "0.0.0.0" "127.0.0.1" $servers.plainHTTP }}
+addresses: {dns: 0.0.0.0, https: 0.0.0.0}
+ports: {{ set $ports "https" (ternary -1 8501 (eq .Values.security "none")) | toJson }}
+{{- if eq .Values.security "own" }}
+tls:
+  https: {cert_file: /run/secrets/rostra/cert.pem, key_file: /run/secrets/rostra/key.pem}
+{{- end }}
+{{- with .Values.backups.to }}
+backup: {to: {{ quote . }}}
+{{- end }}
+{{- if $servers.etcd.endpoints }}
+consensus_engine: etcd
+etcd: {{ toJson $servers.etcd }}
+leave_on_terminate: true  # a pod of a Deployment does not come back under its name
+{{- else }}
+bootstrap_expect: {{ $servers.replicas }}
+{{- end }}
+{{- end }}
+
+{{- $servers := .Values.servers }}
+{{- $labels := include "rostra.labels" "server" }}
+{{- $ports := include "rostra.serverPorts" . | fromYaml }}
+{{- $files := include "rostra.configFiles" (list . $servers (include "rostra.serverConfig" .)) -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: rostra-server
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+data: {{- $files | nindent 2 }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: rostra-server
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+---
+apiVersion: apps/v1
+kind: {{ if $servers.etcd.endpoints }}Deployment{{ else }}StatefulSet{{ end }}
+metadata:
+  name: rostra-server
+  namespace: {{ .Release.Namespace }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  replicas: {{ $servers.replicas }}
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  {{- if $servers.etcd.endpoints }}
+  # An old pod does not wait for a new one, for which there may be no free machine.
+  strategy:
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 1}
+  {{- else }}
+  serviceName: rostra-server
+  # All start at once, because none is ready without a leader. An update still goes one by one.
+  podManagementPolicy: Parallel
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        labels: {{- $labels | nindent 10 }}
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with $servers.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote $servers.storage.size }}}
+  {{- end }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+      annotations: {{- merge (dict "checksum/config" (sha256sum $files)) $servers.podAnnotations | toYaml | nindent 8 }}
+    spec:
+      {{- include "rostra.pod" (list . $servers) | nindent 6 }}
+      automountServiceAccountToken: false
+      {{- if $servers.hostNetwork }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      {{- if not $servers.affinity }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $labels | nindent 18 }}
+      {{- end }}
+      containers:
+        {{- range $number, $role := ternary (list "gossip" "consensus" "catalog" "local" "dns" "gateway") (list "agent") $servers.roles }}
+        {{- $metrics := ternary (printf "probe-%s" $role) "metrics" $servers.roles }}
+        - name: {{ $role }}
+          args:
+            - {{ $role }}
+            - -node=$(POD_NAME)
+            - -advertise=$(POD_IP)
+            - -metrics-addr=0.0.0.0:{{ add $ports.metrics $number }}
+            {{- include "rostra.configFlags" (list $ "-init-from=/run/secrets/rostra/cluster.json") | nindent 12 }}
+          env:
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: CONSUL_HTTP_ADDR, value: "127.0.0.1:{{ $ports.http }}"}  # for commands in kubectl exec
+          {{- if and $.Values.backups.secret (has $role (list "agent" "catalog")) }}
+          envFrom:
+            - secretRef: {name: {{ quote $.Values.backups.secret }}}
+          {{- end }}
+          ports:
+            - {name: {{ $metrics }}, containerPort: {{ add $ports.metrics $number }}}
+            {{- if has $role (list "agent" "gossip") }}
+            - {name: serf-lan, containerPort: {{ $ports.serf_lan }}}
+            - {name: serf-lan-udp, containerPort: {{ $ports.serf_lan }}, protocol: UDP}
+            {{- end }}
+            {{- if has $role (list "agent" "consensus") }}
+            - {name: server, containerPort: 8300}
+            {{- end }}
+            {{- if and (has $role (list "agent" "catalog")) (eq $.Values.security "init") }}
+            - {name: admission, containerPort: 8303}
+            {{- end }}
+            {{- if has $role (list "agent" "dns") }}
+            - {name: dns-tcp, containerPort: {{ $ports.dns }}}
+            - {name: dns-udp, containerPort: {{ $ports.dns }}, protocol: UDP}
+            {{- end }}
+            {{- if and (has $role (list "agent" "gateway")) (ne $.Values.security "none") }}
+            - {name: https, containerPort: 8501}
+            {{- end }}
+            {{- if and (has $role (list "agent" "gateway")) $servers.plainHTTP }}
+            - {name: http, containerPort: {{ $ports.http }}}
+            - {name: grpc, containerPort: {{ $ports.grpc }}}
+            {{- end }}
+          resources: {{- ternary $servers.resources $servers.roleResources (has $role (list "agent" "catalog")) | toYaml | nindent 12 }}
+          {{- include "rostra.container" (list $ $servers $metrics) | nindent 10 }}
+        {{- end }}
+      volumes:
+        {{- if $servers.etcd.endpoints }}
+        - name: data
+          emptyDir: {}
+        {{- end }}
+        {{- include "rostra.volumes" (list . $servers "server" "cluster.json") | nindent 8 }}
