@@ -66,7 +66,7 @@ clients:
   affinity: {}
 
 backups:
-  to: ""  # s3://BUCKET/PREFIX, or a folder of servers.extraVolumeMounts. Default with security: init is each server's own volume
+  to: ""  # s3://BUCKET/PREFIX, or a folder of servers.extraVolumeMounts. By default, with security: init, each server's own volume
   secret: ""  # a Secret with variables for S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL
 
 dns:

@@ -1,4 +1,4 @@
-"""What ``deploy/`` says is taken by those who read it: systemd, Compose, Kubernetes, and rostra's own command line. Nothing is run."""
+"""What ``deploy/`` says is taken by those who read it: systemd, Compose, and rostra's own command line. Nothing is run."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any
 
 import jsonschema
-import kubernetes_validate
 import pytest
 import yaml
 from packaging.requirements import Requirement
@@ -31,13 +30,10 @@ from rostra.version import VERSION
 
 DEPLOY = Path(__file__).parents[2] / "deploy"
 COMPOSE = sorted((DEPLOY / "docker").glob("compose*.yaml"))
-MANIFESTS = sorted((DEPLOY / "kubernetes").glob("*.yaml"))
-KUBERNETES = ("1.30", "1.34")
 EXPOSURE_MAX = 2.0
 """Of ``systemd-analyze security``, from 0 (confined) to 10 (unsafe)."""
 OPEN_DOOR = re.compile("neither encrypted nor authenticated|this is the only server")
 """What rostra warns of, rightly, where there is no ``tls`` block yet, and where there is one server."""
-HEALTH = {"/health/live", "/health/ready"}
 
 
 @cache
@@ -117,39 +113,6 @@ def test_compose_files_are_of_the_compose_specification(file: Path) -> None:
     jsonschema.validate(*documents(file), schema)
 
 
-@pytest.mark.parametrize("version", KUBERNETES)
-@pytest.mark.parametrize("file", MANIFESTS, ids=lambda path: path.name)
-def test_manifests_are_of_kubernetes_schemas(file: Path, version: str) -> None:
-    for document in documents(file):
-        kubernetes_validate.validate(document, version, strict=True)
-
-
-def test_the_pods_user_can_read_its_secrets_and_nobody_else() -> None:
-    for file in MANIFESTS:
-        for document in documents(file):
-            pod = document.get("spec", {}).get("template", {}).get("spec", {})
-            for secret in [volume["secret"] for volume in pod.get("volumes", ()) if "secret" in volume]:
-                assert (secret["defaultMode"], pod["securityContext"]["fsGroup"]) == (0o440, pod["securityContext"]["runAsGroup"]), file
-
-
-def containers() -> Iterator[tuple[str, dict[str, Any]]]:
-    for file in MANIFESTS:
-        for document in documents(file):
-            template = document.get("spec", {}).get("template")
-            for container in template["spec"]["containers"] if template else ():
-                yield f"{file.name}: {document['metadata']['name']}/{container['name']}", container
-
-
-@pytest.mark.parametrize(("name", "container"), list(containers()), ids=lambda value: value if isinstance(value, str) else "")
-def test_probes_ask_what_the_metrics_door_answers(name: str, container: dict[str, Any]) -> None:
-    ports = {port["name"]: port["containerPort"] for port in container["ports"]}
-    for probe in ("readinessProbe", "livenessProbe"):
-        asked = container[probe]["httpGet"]
-        assert asked["path"] in HEALTH
-        assert "-metrics-addr=" in "".join(container["args"])
-        assert any(argument.endswith(f":{ports[asked['port']]}") for argument in container["args"] if "-metrics-addr" in argument), name
-
-
 def command_lines() -> Iterator[tuple[str, list[str]]]:
     """Every rostra command line in the folder, by where it stands."""
     for name in ("rostra.service", "rostra@.service"):
@@ -159,14 +122,9 @@ def command_lines() -> Iterator[tuple[str, list[str]]]:
     for file in COMPOSE:
         for service, content in documents(file)[0]["services"].items():
             yield f"{file.name}: {service}", content["command"]
-    for name, container in containers():
-        yield name, container["args"]
     words = re.search(r"^CMD (\[.*\])$", (DEPLOY / "docker" / "Dockerfile").read_text(), re.MULTILINE)
     assert words is not None
     yield "Dockerfile", json.loads(words[1])
-
-
-VARIABLES = {"POD_NAME": "rostra-server-0", "POD_IP": "10.0.0.7", "HOST_IP": "10.0.0.8", "NODE_NAME": "machine-1", "NAMESPACE": "default"}
 
 
 @pytest.mark.parametrize(("name", "line"), list(command_lines()), ids=lambda value: value if isinstance(value, str) else "")
@@ -175,8 +133,6 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
     role, *words = line
     (tmp_path / "secret").mkdir()
     (tmp_path / "secret" / "gossip.json").write_text('{"encrypt": "cg8StVXbQJ0gPvMd9o7yrg=="}')
-    for variable, value in VARIABLES.items():
-        words = [word.replace(f"$({variable})", value) for word in words]
     words = [
         word.replace("/etc/rostra.d", str(tmp_path))
         .replace("/run/secrets/rostra", str(tmp_path / "secret"))
@@ -192,7 +148,7 @@ def test_every_command_line_is_one_that_rostra_takes(name: str, line: list[str],
 
 def test_every_image_is_of_this_version() -> None:
     """A tag that is not ``latest`` also lets Kubernetes use an image that was loaded by hand."""
-    texts = [file.read_text() for file in (*COMPOSE, *MANIFESTS, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile")]
+    texts = [file.read_text() for file in (*COMPOSE, DEPLOY / "README.md", DEPLOY / "docker" / "Dockerfile")]
     assert {tag for text in texts for tag in re.findall(r"\brostra:(\d+\.[\w.]*\w)", text)} == {VERSION}
     dockerfile = (DEPLOY / "docker" / "Dockerfile").read_text()
     assert f'image.version="{VERSION}"' in dockerfile

@@ -1,29 +1,32 @@
 """Processes under the conditions that Kubernetes gives a pod, without Kubernetes.
 
 Each has the user and the limits of its manifest, no capabilities, a read-only root, and at its mount path a volume that belongs to another
-user and to the pod's group. All pods share one network of their own, where each has an address of 127.0.0.0/8: ``0.0.0.0`` becomes that
-address. The memory limit is one of the process's data, not a cgroup's. Where only root can use this Python, the user is root, who
-without capabilities is a user as any other.
+user and to the pod's group. All pods share one network of their own, where each has an address of 127.0.0.0/8: ``0.0.0.0`` and
+``127.0.0.1`` become that address. The memory limit is one of the process's data, not a cgroup's. Where only root can use this Python, the
+user is root, who without capabilities is a user as any other.
 """
 
 from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
+
+from tests.interop.kubernetes.chart import Started
 
 from ..harness.program import Program, this_rostra
 from ..harness.running import Running
 
-TOOLS: Final = ("unshare", "nsenter", "setpriv", "prlimit", "mount", "ip")
+TOOLS: Final = ("unshare", "nsenter", "setpriv", "prlimit", "mount", "ip", "curl")
 UNITS: Final = {"Mi": 1 << 20, "Gi": 1 << 30}
 PREPARE: Final = """
 set -e
 mount --bind "$POD_HOSTS" /etc/hosts
 mount -t tmpfs -o mode=0755 tmpfs /var/lib
-mkdir /var/lib/rostra
+mkdir /var/lib/rostra /var/lib/files
+mount --bind -o ro "$POD_FILES" /var/lib/files
 mount --bind "$POD_VOLUME" /var/lib/rostra
 mkdir /var/lib/outer
 mount --rbind /tmp /var/lib/outer
@@ -37,6 +40,8 @@ if touch /etc/probe 2>/dev/null; then echo "the root is writable" >&2; exit 1; f
 exec "$@"
 """
 """The new /tmp would hide a copy of the repository, and the program in it, that somebody has there."""
+FILES: Final = "/var/lib/files"
+"""ConfigMaps and Secrets are below this folder: their own mount paths would have to be made on the machine."""
 ROOT: Final = Path(__file__).parents[3]
 
 
@@ -73,28 +78,32 @@ def user_of(pod: Mapping[str, Any]) -> int:
     return int(context["runAsUser"]) if can_run else 0
 
 
-def start_pod(folder: Path, pod: Mapping[str, Any], network: Network, name: str, address: str, hosts: Path) -> Running:
-    """Starts the pod's only container. ``folder`` keeps its volume."""
-    (container,) = pod["containers"]
-    assert container["securityContext"] == {
-        "allowPrivilegeEscalation": False,
-        "readOnlyRootFilesystem": True,
-        "capabilities": {"drop": ["ALL"]},
-    }
-    volume = folder / "volume"
-    volume.mkdir(parents=True, exist_ok=True)
-    user = user_of(pod)
-    os.chown(volume, user + 1, user)
-    volume.chmod(0o2775)
-    limit = container["resources"]["limits"]["memory"]
-    size = int(limit[:-2]) * UNITS[limit[-2:]]
-    variables = {"$(POD_NAME)": name, "$(POD_IP)": address, "0.0.0.0": address}
-    arguments = [argument for argument in container["args"] if "/run/secrets/" not in argument]  # the Secret is optional
-    for variable, value in variables.items():
-        arguments = [argument.replace(variable, value) for argument in arguments]
-    rostra = this_rostra()
-    confined = [*as_user(user), "prlimit", f"--data={size}", "--", *rostra.command]
-    command = [*network.prefix, "unshare", "--mount", "sh", "-c", PREPARE, "pod", *confined]
-    paths = {"POD_HOSTS": str(hosts), "POD_VOLUME": str(volume), "POD_SOURCE": str(ROOT)}
-    environment = {**rostra.environment, **paths, "HOME": "/", "TMPDIR": "/tmp"}
-    return Running(Program(command, environment), folder, arguments)
+def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: Network, address: str, hosts: Path) -> list[Running]:
+    """Starts the pod's containers. ``folder`` keeps its volume."""
+    volume, user = folder / "volume", user_of(pod)
+    if not volume.exists():
+        volume.mkdir(parents=True)
+        os.chown(volume, user + 1, user)
+        volume.chmod(0o2775)
+    places = {"0.0.0.0": address, " 127.0.0.1": "", "127.0.0.1": address, "/etc/": f"{FILES}/etc/", "/run/": f"{FILES}/run/"}
+    running = []
+    for container in pod["containers"]:
+        assert container["securityContext"] == {
+            "allowPrivilegeEscalation": False,
+            "readOnlyRootFilesystem": True,
+            "capabilities": {"drop": ["ALL"]},
+        }
+        own = folder / container["name"]
+        started = start(container).replaced(places)
+        started.write_files(own)
+        for path in started.files:
+            os.chown(f"{own}{path}", user + 1, user)
+        limit = container["resources"]["limits"]["memory"]
+        size = int(limit[:-2]) * UNITS[limit[-2:]]
+        rostra = this_rostra()
+        confined = [*as_user(user), "prlimit", f"--data={size}", "--", *rostra.command]
+        command = [*network.prefix, "unshare", "--mount", "sh", "-c", PREPARE, "pod", *confined]
+        paths = {"POD_HOSTS": str(hosts), "POD_VOLUME": str(volume), "POD_FILES": f"{own}{FILES}", "POD_SOURCE": str(ROOT)}
+        environment = {**rostra.environment, **started.environment, **paths, "HOME": "/", "TMPDIR": "/tmp", "ROSTRA_BIND_ADDR": address}
+        running.append(Running(Program(command, environment), own, started.arguments))
+    return running
