@@ -15,6 +15,7 @@ import yaml
 
 from rostra.agent.config import load
 from rostra.agent.config.load import Loaded
+from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.version import VERSION
 from tests.interop.kubernetes.api_server import ADMIN, ApiServer
@@ -277,4 +278,4 @@ def test_the_chart_takes_over_the_objects_of_the_manifests(api_server: ApiServer
 
     done = run("upgrade", "--set=servers.roles=true")
     assert done.returncode == 0, done.stderr
-    assert [each["name"] for each in pods_in(present())["server"]["containers"]] == "gossip consensus catalog local dns gateway".split()
+    assert {each["name"] for each in pods_in(present())["server"]["containers"]} == set(ALL_ROLES)

@@ -3,7 +3,7 @@
 Each has the user and the limits of its manifest, no capabilities, a read-only root, and at its mount path a volume that belongs to another
 user and to the pod's group. All pods share one network of their own, where each has an address of 127.0.0.0/8: ``0.0.0.0`` and
 ``127.0.0.1`` become that address. The memory limit is one of the process's data, not a cgroup's. Where only root can use this Python, the
-user is root, who without capabilities is a user as any other.
+user is root without capabilities.
 """
 
 from __future__ import annotations
@@ -81,10 +81,9 @@ def user_of(pod: Mapping[str, Any]) -> int:
 def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: Network, address: str, hosts: Path) -> list[Running]:
     """Starts the pod's containers. ``folder`` keeps its volume."""
     volume, user = folder / "volume", user_of(pod)
-    if not volume.exists():
-        volume.mkdir(parents=True)
-        os.chown(volume, user + 1, user)
-        volume.chmod(0o2775)
+    volume.mkdir(parents=True)
+    os.chown(volume, user + 1, user)
+    volume.chmod(0o2775)
     places = {"0.0.0.0": address, " 127.0.0.1": "", "127.0.0.1": address, "/etc/": f"{FILES}/etc/", "/run/": f"{FILES}/run/"}
     running = []
     for container in pod["containers"]:
