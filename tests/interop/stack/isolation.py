@@ -13,7 +13,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, ParamSpec
 
@@ -31,13 +31,20 @@ FOLDER_VARIABLE: Final = "ROSTRA_ISOLATED_FOLDER"
 
 def isolated(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
     """Decorates a test: another pytest runs it in the namespaces. Its fixtures also run outside, so they must not start anything."""
+    return in_namespaces(test, _require_programs)
+
+
+def in_namespaces(test: Callable[Arguments, None], prepare: Callable[[], object], through: Sequence[str] = ()) -> Callable[Arguments, None]:
+    """Like ``isolated``, for other programs. ``prepare`` runs outside, and may skip. ``through`` is a command that starts pytest inside."""
 
     @functools.wraps(test)
     def run(*arguments: Arguments.args, **named: Arguments.kwargs) -> None:
         if FOLDER_VARIABLE in os.environ:
             test(*arguments, **named)
         else:
-            _run_inside(os.environ["PYTEST_CURRENT_TEST"].removesuffix(" (call)"))
+            require_namespaces(through)
+            prepare()
+            _run_inside(os.environ["PYTEST_CURRENT_TEST"].removesuffix(" (call)"), through)
 
     return run
 
@@ -49,14 +56,13 @@ def own_folder() -> Path:
     return Path(os.environ[FOLDER_VARIABLE])
 
 
-def _run_inside(test_id: str) -> None:
-    _require_programs_and_namespaces()
+def _run_inside(test_id: str, through: Sequence[str]) -> None:
     with tempfile.TemporaryDirectory(prefix="stack-") as folder:
         os.chmod(folder, 0o755)
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("PYTEST_", "CONSUL_"))}
         environment |= {FOLDER_VARIABLE: folder, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
         plugins = ("-p", "pytest_timeout", "-p", "pytest_asyncio.plugin", "-p", "no:cacheprovider")
-        command = [sys.executable, "-m", "pytest", "-qs", "--tb=short", "-rs", *plugins, f"--basetemp={folder}/pytest", test_id]
+        command = [*through, sys.executable, "-m", "pytest", "-qs", "--tb=short", "-rs", *plugins, f"--basetemp={folder}/pytest", test_id]
         done = subprocess.run([*NAMESPACES, *FIRST_PROCESS, *command], cwd=ROOT, env=environment, capture_output=True, check=False)
     output = (done.stdout + done.stderr).decode(errors="backslashreplace")
     if done.returncode != 0:
@@ -66,10 +72,15 @@ def _run_inside(test_id: str) -> None:
     print(output)
 
 
-def _require_programs_and_namespaces() -> None:
+def _require_programs() -> None:
     if not all((BINARIES / name).exists() for name in ("nomad", "vault", "traefik")):
         pytest.skip(f"needs Nomad, Vault and Traefik: {Path(__file__).with_name('install')}")
+
+
+def require_namespaces(through: Sequence[str] = ()) -> None:
+    """Skips the test if the machine refuses the namespaces, or what the command ``through`` does in them."""
     if os.geteuid() != 0 or not shutil.which("unshare") or not shutil.which("ip"):
         pytest.skip("needs root, unshare and ip")
-    if subprocess.run([*NAMESPACES, "true"], capture_output=True, check=False).returncode != 0:
-        pytest.skip("namespaces of our own are not allowed here")
+    tried = subprocess.run([*NAMESPACES, *through, "true"], capture_output=True, text=True, check=False)
+    if tried.returncode != 0:
+        pytest.skip(f"namespaces of our own are not allowed here: {tried.stderr.strip()}")
