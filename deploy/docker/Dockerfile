@@ -13,16 +13,17 @@ COPY proto proto
 COPY services services
 COPY gateway gateway
 RUN pip wheel --no-deps --no-build-isolation --wheel-dir dist . \
- && /opt/rostra/bin/pip install --no-index dist/*.whl && /opt/rostra/bin/pip uninstall --yes pip
+ && /opt/rostra/bin/pip install --no-index "$(echo dist/*.whl)[aws,k8s,otel]" && /opt/rostra/bin/pip uninstall --yes pip
 
 FROM python:3.13.15-slim-bookworm
 LABEL org.opencontainers.image.title="rostra" \
       org.opencontainers.image.description="Service discovery and cluster membership: a Consul-compatible agent" \
       org.opencontainers.image.version="0.4.0" \
       org.opencontainers.image.licenses="Apache-2.0"
+# A new volume gets the owner of the folder where it is mounted. The Compose files mount three below /secrets.
 RUN groupadd --system --gid 10001 rostra \
  && useradd --system --uid 10001 --gid rostra --home-dir /var/lib/rostra --shell /usr/sbin/nologin rostra \
- && install --directory --owner rostra --group rostra --mode 0700 /var/lib/rostra
+ && install --directory --owner rostra --group rostra --mode 0700 /var/lib/rostra /secrets/admin /secrets/servers /secrets/clients
 COPY deploy/docker/health.py /opt/health.py
 COPY --from=build /opt/rostra /opt/rostra
 ENV PATH=/opt/rostra/bin:$PATH PYTHONDONTWRITEBYTECODE=1
