@@ -1,47 +1,75 @@
-# One server as six containers, one for each role: docker compose -f deploy/docker/compose-roles.yaml up --build
-# They meet at the unix sockets in the volume they share; gossip's network is the node's, so consensus and gossip share it.
+# A secure server as six containers, one for each role: docker compose -f deploy/docker/compose-roles.yaml up --build --detach
+# The console and HTTP are on 127.0.0.1:8500, gRPC on 8502 and DNS on 8600. deploy/README.md says how to get the token.
+# The roles meet at the unix sockets in the volume they share. Those that other nodes connect to share gossip's network.
 name: rostra-roles
 
-x-role: &role
+x-confined: &confined
   image: rostra:0.4.0
-  build:
-    context: ../..
-    dockerfile: deploy/docker/Dockerfile
+  pull_policy: never # init builds it
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+x-role: &role
+  <<: *confined
+  depends_on:
+    init: {condition: service_completed_successfully}
   restart: on-failure
   stop_grace_period: 30s
-  volumes: ["node:/var/lib/rostra"]
+  volumes: ["node:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
+
+x-flags:
+  - &secrets -init-from=/secrets/servers/cluster.json
+  - &alone -bootstrap-expect=1
+  - &name -node=node-1
+  - &data -data-dir=/var/lib/rostra
 
 services:
+  # Writes the secrets once, and gives the roles only the file for servers.
+  init:
+    <<: *confined
+    build:
+      context: ../..
+      dockerfile: deploy/docker/Dockerfile
+    network_mode: none
+    healthcheck: {disable: true}
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        cd /secrets
+        [ -e admin/cluster.json ] || rostra init admin > /dev/null
+        cp -u admin/cluster.json servers
+    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers"]
   gossip:
     <<: *role
     hostname: node-1
-    command: [gossip, -server, -bootstrap, -data-dir=/var/lib/rostra, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
+    command: [gossip, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
   consensus:
     <<: *role
     network_mode: service:gossip
-    command: [consensus, -server, -bootstrap, -data-dir=/var/lib/rostra, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9108"]
+    command: [consensus, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9108"]
   catalog:
     <<: *role
-    command: [catalog, -data-dir=/var/lib/rostra, "-metrics-addr=0.0.0.0:9107"]
+    network_mode: service:gossip
+    command: [catalog, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9109"]
   local:
     <<: *role
-    command: [local, -data-dir=/var/lib/rostra, "-metrics-addr=0.0.0.0:9107"]
+    command: [local, *secrets, *alone, *name, *data, "-metrics-addr=0.0.0.0:9107"]
   dns:
     <<: *role
-    command: [dns, -data-dir=/var/lib/rostra, -client=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
+    command: [dns, *secrets, *alone, *name, *data, -client=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
     ports:
       - "127.0.0.1:8600:8600"
       - "127.0.0.1:8600:8600/udp"
   gateway:
     <<: *role
-    command: [gateway, -data-dir=/var/lib/rostra, -client=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
+    command: [gateway, *secrets, *alone, *name, *data, -client=0.0.0.0, -ui, "-metrics-addr=0.0.0.0:9107"]
     ports:
       - "127.0.0.1:8500:8500"
       - "127.0.0.1:8502:8502"
 
 volumes:
+  admin-secrets: {}
+  server-secrets: {}
   node: {}

@@ -1,16 +1,19 @@
-# Three servers and a client: docker compose -f deploy/docker/compose.yaml up --build
-# HTTP, gRPC and DNS of the client are on this machine's ports 8500, 8502 and 8600.
+# A secure cluster of three servers and a client: docker compose -f deploy/docker/compose.yaml up --build --detach
+# The client has the console and HTTP on 127.0.0.1:8500, gRPC on 8502 and DNS on 8600. deploy/README.md says how to get the token.
 name: rostra
 
-x-agent: &agent
+x-confined: &confined
   image: rostra:0.4.0
-  build:
-    context: ../..
-    dockerfile: deploy/docker/Dockerfile
+  pull_policy: never # init builds it
   read_only: true
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
+
+x-agent: &agent
+  <<: *confined
+  depends_on:
+    init: {condition: service_completed_successfully}
   restart: on-failure
   stop_grace_period: 90s
   networks: [rostra]
@@ -19,51 +22,67 @@ x-server: &server
   <<: *agent
   command:
     - agent
-    - -server
+    - -init-from=/secrets/servers/cluster.json
     - -bootstrap-expect=3
     - -data-dir=/var/lib/rostra
     - -bind=0.0.0.0
     - -metrics-addr=0.0.0.0:9107
-    - -retry-join=server-1
-    - -retry-join=server-2
-    - -retry-join=server-3
 
 services:
+  # Writes the secrets once, and gives servers and clients only their own file.
+  init:
+    <<: *confined
+    build:
+      context: ../..
+      dockerfile: deploy/docker/Dockerfile
+    network_mode: none
+    healthcheck: {disable: true}
+    entrypoint: [sh, -ec]
+    command:
+      - |
+        cd /secrets
+        [ -e admin/cluster.json ] || rostra init -servers server-1,server-2,server-3 admin > /dev/null
+        cp -u admin/cluster.json servers
+        cp -u admin/invite clients
+    volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "client-secrets:/secrets/clients"]
+  # The host name is the node's name. A node needs its data folder to keep that name at a new address.
   server-1:
     <<: *server
     hostname: server-1
-    volumes: ["server-1:/var/lib/rostra"]
+    volumes: ["server-1:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
   server-2:
     <<: *server
     hostname: server-2
-    volumes: ["server-2:/var/lib/rostra"]
+    volumes: ["server-2:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
   server-3:
     <<: *server
     hostname: server-3
-    volumes: ["server-3:/var/lib/rostra"]
+    volumes: ["server-3:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
   client:
     <<: *agent
     hostname: client
     command:
       - agent
+      - -invite-file=/secrets/clients/invite
       - -data-dir=/var/lib/rostra
       - -bind=0.0.0.0
       - -client=0.0.0.0
+      - -ui
       - -metrics-addr=0.0.0.0:9107
-      - -retry-join=server-1
-      - -retry-join=server-2
-      - -retry-join=server-3
     ports:
       - "127.0.0.1:8500:8500"
       - "127.0.0.1:8502:8502"
       - "127.0.0.1:8600:8600"
       - "127.0.0.1:8600:8600/udp"
-    volumes: ["client:/var/lib/rostra"]
+    volumes: ["client:/var/lib/rostra", "client-secrets:/secrets/clients:ro"]
 
 networks:
   rostra: {}
 
 volumes:
+  admin-secrets: {}
+  server-secrets: {}
+  client-secrets: {}
   server-1: {}
   server-2: {}
   server-3: {}
