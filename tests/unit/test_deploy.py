@@ -8,6 +8,7 @@ import re
 import runpy
 import shutil
 import subprocess
+import sys
 import tomllib
 from collections.abc import Iterator, Mapping
 from functools import cache
@@ -113,15 +114,42 @@ def test_compose_files_are_of_the_compose_specification(file: Path) -> None:
     jsonschema.validate(*documents(file), schema)
 
 
+@pytest.mark.parametrize("file", COMPOSE, ids=lambda path: path.name)
+def test_compose_files_build_once_and_are_closed(file: Path) -> None:
+    services = dict(documents(file)[0]["services"])
+    assert [name for name, service in services.items() if "build" in service] == ["init"]
+    del services["init"]
+    for name, service in services.items():
+        flag, volume = ("-invite-file=", "client-secrets") if name == "client" else ("-init-from=", "server-secrets")
+        assert any(word.startswith(flag) for word in service["command"]), name
+        assert [mount.partition(":")[0] for mount in service["volumes"] if "secrets" in mount] == [volume], name
+        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", ())), name
+        assert ("-ui" in service["command"]) == ("127.0.0.1:8500:8500" in service.get("ports", ())), name
+
+
+@pytest.mark.parametrize("file", COMPOSE, ids=lambda path: path.name)
+def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file: Path, tmp_path: Path) -> None:
+    services = dict(documents(file)[0]["services"])
+    init = services.pop("init")
+    for mount in init["volumes"]:
+        (tmp_path / Path(mount.partition(":")[2]).name).mkdir()
+    script = f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n' + init["command"][0].replace("/secrets", str(tmp_path))
+    for _ in range(2):  # a second rostra init would fail
+        subprocess.run([*init["entrypoint"], script], check=True, timeout=60)
+    for name, service in services.items():
+        role, *words = (word.replace("/secrets", str(tmp_path)).replace("-bind=0.0.0.0", "-bind=10.0.0.7") for word in service["command"])
+        warnings = load(words, {}, role=None if role == "agent" else role).warnings
+        assert [each for each in warnings if not re.search(r"0\.0\.0\.0:\d+ (answers without|is not encrypted)|only server", each)] == [], (
+            name
+        )
+
+
 def command_lines() -> Iterator[tuple[str, list[str]]]:
     """Every rostra command line in the folder, by where it stands."""
     for name in ("rostra.service", "rostra@.service"):
         line = _service(DEPLOY / "systemd" / name)["execstart"].split()[1:]
         for role in ALL_ROLES if "%i" in line else ("",):
             yield f"{name} {role}".strip(), [word.replace("%i", role) for word in line]
-    for file in COMPOSE:
-        for service, content in documents(file)[0]["services"].items():
-            yield f"{file.name}: {service}", content["command"]
     words = re.search(r"^CMD (\[.*\])$", (DEPLOY / "docker" / "Dockerfile").read_text(), re.MULTILINE)
     assert words is not None
     yield "Dockerfile", json.loads(words[1])
@@ -159,7 +187,9 @@ def test_the_image_has_exact_versions_that_the_package_takes() -> None:
     lines = (DEPLOY / "docker" / "constraints.txt").read_text().splitlines()
     pinned = dict(line.split("==") for line in lines if not line.startswith("#"))
     versions = {canonicalize_name(name): version for name, version in pinned.items()}
-    for requirement in map(Requirement, tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]["dependencies"]):
+    project = tomllib.loads((DEPLOY.parent / "pyproject.toml").read_text())["project"]
+    extras = [line for extra in ("aws", "k8s", "otel") for line in project["optional-dependencies"][extra]]
+    for requirement in map(Requirement, [*project["dependencies"], *extras]):
         assert requirement.specifier.contains(versions[canonicalize_name(requirement.name)]), requirement
 
 

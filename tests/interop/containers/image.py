@@ -34,12 +34,12 @@ KEPT_S: Final = 24 * 3600
 
 def archive() -> Path:
     """Returns the image of the present sources, for ``podman load`` or ``ctr images import``. Call it first outside of the namespaces."""
-    return _cached(f"rostra-{_digest(*_sources())}.tar", _build)
+    return _cached(f"rostra-{_digest(*sources())}.tar", _build)
 
 
 def base() -> Path:
     """Returns the stand-in for the image in ``FROM``, as an archive with that name."""
-    return _cached(f"{_base_name().replace(':', '-')}.tar", _make_base)
+    return _cached(f"{base_name().replace(':', '-')}.tar", _make_base)
 
 
 def wheels() -> Path:
@@ -64,7 +64,7 @@ def _cached(name: str, make: Callable[[Path], None]) -> Path:
 
 
 def _make_debian(target: Path) -> None:
-    suite = _base_name().rpartition("-")[2]
+    suite = base_name().rpartition("-")[2]
     _run("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=ca-certificates,netbase", suite, target)
     for package in target.glob("var/cache/apt/archives/*.deb"):
         package.unlink()
@@ -78,7 +78,7 @@ def _make_base(target: Path) -> None:
     _with_buildah(
         'made=$(buildah from scratch) && buildah add "$made" "$1" / && buildah config --env PATH=/usr/local/bin:/usr/sbin:/usr/bin "$made" '
         '&& buildah commit --format docker "$made" "docker-archive:$2:$3"',
-        *(files, target, _base_name()),
+        *(files, target, base_name()),
     )
 
 
@@ -110,15 +110,15 @@ def _run(*words: str | Path) -> None:
     assert done.returncode == 0, f"{words}: {done.stdout[-3000:]}{done.stderr[-3000:]}"
 
 
-def _base_name() -> str:
+def base_name() -> str:
     return str(re.findall(r"^FROM (\S+)", (DOCKER / "Dockerfile").read_text(), re.MULTILINE)[0])
 
 
 def _python_version() -> str:
-    return _base_name().removeprefix("python:").partition("-")[0]
+    return base_name().removeprefix("python:").partition("-")[0]
 
 
-def _sources() -> list[Path]:
+def sources() -> list[Path]:
     """Returns the files that the build can see."""
     allowed = [ROOT / name for name in re.findall(r"^!(.+)", (DOCKER / "Dockerfile.dockerignore").read_text(), re.MULTILINE)]
     paths = [DOCKER / "Dockerfile", *allowed, *(path for folder in allowed for path in folder.rglob("*"))]

@@ -27,7 +27,7 @@ import pytest
 from tests.support.pressure import stretched
 from tests.support.waiting import eventually
 
-from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_folder
+from ..stack.isolation import FIRST_PROCESS, NAMESPACES, Arguments, in_namespaces, own_folder, require_namespaces
 
 HERE: Final = Path(__file__).parent
 ENCLOSE: Final = (str(HERE / "enclose"),)
@@ -38,6 +38,8 @@ BRIDGE: Final = "machines"
 NETWORK: Final = "10.77.0"
 """The test has the address 1, and the machines have those from 11 on."""
 LIMIT_S: Final = 120.0
+KERNEL_FEATURES: Final = "iptables -t nat -N tried && cd /run && mkdir a b c && mount -n -t overlay -o lowerdir=a:b tried c"
+"""Fails where the machine refuses what published ports and images need."""
 
 
 def with_podman(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
@@ -49,6 +51,7 @@ def require_podman() -> None:
     missing = [name for name in ("podman", "runc", "iptables", "busybox", "nsenter", str(COMPOSE)) if not shutil.which(name)]
     if missing:
         pytest.skip(f"needs {', '.join(missing)}: {HERE / 'install'}")
+    require_namespaces((*ENCLOSE, "sh", "-c", KERNEL_FEATURES))
 
 
 @contextlib.contextmanager
@@ -76,6 +79,7 @@ class Machine:
             "PATH": os.environ["PATH"],
             "HOME": str(self.folder),
             "CONTAINERS_CONF": str(self.folder / "containers.conf"),
+            "BUILDAH_ISOLATION": "chroot",
             "DOCKER_HOST": f"unix://{self.socket}",
         }
         self._first: psutil.Process | None = None
@@ -95,11 +99,11 @@ class Machine:
             "-c",
             f"hostname {self.name} && echo && exec sleep infinity",
         ]
-        holder = subprocess.Popen(words, stdout=subprocess.PIPE)
+        holder = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         self._processes.append(holder)
         assert holder.stdout is not None
         with holder.stdout:
-            assert holder.stdout.readline(), f"{self.name} did not start"
+            assert (said := holder.stdout.readline()) == b"\n", f"{self.name} did not start: {said!r}"
         [self._first] = psutil.Process(holder.pid).children()
         link = f"link add {self.name} type veth peer name eth0 netns {self._first.pid}"
         _ip(link, f"link set {self.name} master {BRIDGE} up")
@@ -135,11 +139,11 @@ class Machine:
         namespaces = ("--net", "--mount", "--pid", "--uts", "--ipc")
         return ["nsenter", f"--target={self._first.pid}", *namespaces, "env", f"--chdir={self.folder}", *map(str, words)]
 
-    def run(self, *words: str | Path, stdin: bytes = b"", variables: Mapping[str, str] | None = None) -> str:
+    def run(self, *words: str | Path, stdin: bytes = b"", variables: Mapping[str, str] | None = None, limit_s: float = LIMIT_S) -> str:
         """Runs a command, which must succeed, and returns its output."""
         environment = {**self.environment, **(variables or {})}
         done = subprocess.run(
-            self.inside(*words), input=stdin, env=environment, capture_output=True, timeout=stretched(LIMIT_S), check=False
+            self.inside(*words), input=stdin, env=environment, capture_output=True, timeout=stretched(limit_s), check=False
         )
         assert done.returncode == 0, f"{self.name}: {words}: {(done.stdout + done.stderr).decode(errors='replace')}"
         return done.stdout.decode().strip()

@@ -1,0 +1,193 @@
+"""The image and both Compose files on real Podman, with the commands of ``deploy/README.md``. Only with ``TESTS_FULL_SIZE=1``."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tomllib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.support.sizes import IS_FULL
+from tests.support.waiting import eventually
+
+from ..stack.isolation import ROOT, Arguments, in_namespaces
+from . import image
+from .podman import COMPOSE, ENCLOSE, LIMIT_S, Machine, machines, require_podman
+
+pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TESTS_FULL_SIZE=1"), pytest.mark.timeout(900)]
+
+API = "http://127.0.0.1:8500"
+AGENTS = {"compose.yaml": 4, "compose-roles.yaml": 6}
+"""The containers that keep running."""
+MEMBERS = {"compose.yaml": ["client", "server-1", "server-2", "server-3"], "compose-roles.yaml": ["node-1"]}
+
+
+def with_image(test: Callable[Arguments, None]) -> Callable[Arguments, None]:
+    return in_namespaces(test, lambda: (require_podman(), image.archive()), ENCLOSE)
+
+
+@contextlib.contextmanager
+def machine_with(archive: Path) -> Iterator[Machine]:
+    """Adds the logs of all containers to a failure."""
+    with machines() as [machine]:
+        machine.podman("load", "--input", archive)
+        try:
+            yield machine
+        except AssertionError as error:
+            error.add_note(machine.run("sh", "-c", "for id in $(podman ps -aq); do podman logs --names --tail 25 $id; done 2>&1"))
+            raise
+
+
+def curl(machine: Machine, path: str, *options: str, token: str = "") -> str:
+    return machine.run("curl", "--silent", "--max-time", "20", "--header", f"X-Consul-Token: {token}", *options, API + path)
+
+
+def containers(machine: Machine) -> list[Any]:
+    """The running ones of Compose."""
+    ids = machine.podman("ps", "--quiet", "--filter", "label=com.docker.compose.project").split()
+    return list(json.loads(machine.podman("inspect", *ids)))
+
+
+def up(machine: Machine, file: Path, *options: str) -> str:
+    """Returns the management token, when all containers are healthy and all members are alive."""
+    machine.compose(file, "up", "--detach", *options)
+    token = machine.compose(file, "run", "--rm", "-T", "init", "cat /secrets/admin/admin.env").partition("=")[2]
+
+    def passing() -> list[str]:
+        return sorted(check["Node"] for check in json.loads(curl(machine, "/v1/health/state/passing", "--fail", token=token)))
+
+    eventually(lambda: passing() == MEMBERS[file.name], LIMIT_S, "all members are in the catalog")
+    running = containers(machine)
+    assert [each["RestartCount"] for each in running] == [0] * AGENTS[file.name]
+    for each in running:
+        eventually(lambda: machine.podman("healthcheck", "run", each["Id"]) == "", LIMIT_S, f"{each['Name']} is healthy")  # noqa: B023
+    return token
+
+
+def servers_in_dns(machine: Machine) -> set[str]:
+    return set(machine.run("dig", "@127.0.0.1", "-p", "8600", "+short", "consul.service.consul").split())
+
+
+def addresses(machine: Machine) -> dict[str, str]:
+    """By the name of the Compose service."""
+    return {
+        each["Config"]["Labels"]["com.docker.compose.service"]: network["IPAddress"]
+        for each in containers(machine)
+        for network in each["NetworkSettings"].get("Networks", {}).values()
+    }
+
+
+def servers_of(found: dict[str, str]) -> set[str]:
+    return {address for name, address in found.items() if name.startswith(("server-", "gossip"))}
+
+
+@pytest.mark.parametrize("name", AGENTS)
+@with_image
+def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
+    file = image.DOCKER / name
+    with machine_with(image.archive()) as machine:
+        token = up(machine, file)
+        assert curl(machine, "/v1/kv/a", "-XPUT", "-d1").startswith("Permission denied")
+        assert curl(machine, "/v1/operator/keyring") == "Reading keyring denied by ACLs"
+        assert curl(machine, "/v1/kv/a", "-XPUT", "-dkept", token=token) == "true"
+        assert "<title>" in curl(machine, "/ui/", "--fail")
+        assert subprocess.run(["curl", "--silent", f"http://{machine.address}:8500/ui/"], check=False).returncode == 7  # refused
+        before = addresses(machine)
+        eventually(lambda: servers_in_dns(machine) == servers_of(before), LIMIT_S, "DNS has the servers")
+        for each in containers(machine):
+            files = machine.podman("exec", each["Id"], "find", "/secrets", "-type", "f")
+            assert files == ("/secrets/clients/invite" if "client" in each["Name"] else "/secrets/servers/cluster.json")
+
+        machine.compose(file, "down")
+        machine.podman("network", "create", "--subnet", next(iter(before.values())).rpartition(".")[0] + ".0/24", "in-the-way")
+        assert up(machine, file) == token
+        after = addresses(machine)
+        assert not set(before.values()) & set(after.values())
+        eventually(lambda: curl(machine, "/v1/kv/a?raw", token=token) == "kept", LIMIT_S, "the key is there")
+        assert curl(machine, "/v1/kv/b", "-XPUT", "-d2", token=token) == "true"
+        eventually(lambda: servers_in_dns(machine) == servers_of(after), LIMIT_S, "DNS has the new addresses")
+        eventually(lambda: machine.run(sys.executable, "-m", "rostra", "status", variables={"CONSUL_HTTP_TOKEN": token}), LIMIT_S)
+
+
+@with_image
+def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() -> None:
+    file = image.DOCKER / "compose.yaml"
+    released = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["released"]
+    shown = subprocess.run(["git", "show", f"{released}:deploy/docker/compose.yaml"], cwd=ROOT, capture_output=True, text=True, check=False)
+    if shown.returncode != 0 or "-init-from" in shown.stdout:
+        pytest.skip("needs git's history, with a release whose cluster is open")
+    with machine_with(image.archive()) as machine:
+        old = machine.folder / "old.yaml"
+        old.write_text(re.sub(r"image: \S+", f"image: {image.NAME}", shown.stdout))
+        machine.compose(old, "up", "--detach")
+        eventually(lambda: curl(machine, "/v1/kv/a", "-XPUT", "-dkept") == "true", LIMIT_S, "the open cluster takes a write")
+        machine.compose(file, "down")
+
+        machine.compose(file, "up", "--detach", "server-1")
+        eventually(lambda: "belongs to a cluster already" in machine.compose(file, "logs", "server-1"), LIMIT_S, "the server refuses")
+        machine.compose(file, "down")
+
+        machine.compose(old, "up", "--detach")
+        eventually(lambda: curl(machine, "/v1/kv/a?raw") == "kept", LIMIT_S, "the open cluster is back")
+        curl(machine, "/v1/snapshot", "--fail", "--output", "old.snap")
+        machine.compose(file, "down")
+        machine.environment["COMPOSE_PROJECT_NAME"] = "rostra-secure"
+        token = up(machine, file)
+        curl(machine, "/v1/snapshot", "--fail", "--upload-file", "old.snap", token=token)
+        eventually(lambda: curl(machine, "/v1/kv/a?raw", token=token) == "kept", LIMIT_S, "the key is in the new cluster")
+        assert curl(machine, "/v1/kv/a", "-XPUT", "-d1").startswith("Permission denied")
+
+
+@with_image
+def test_the_image_writes_secrets_into_a_mounted_folder_and_has_the_extras() -> None:
+    with machine_with(image.archive()) as machine:
+        folder = machine.folder / "mounted"
+        folder.mkdir()
+        os.chown(folder, 1234, 1234)
+        machine.podman("run", "--rm", "--user=1234:1234", f"--volume={folder}:/mnt", image.NAME, "init", "-servers=a,b,c", "/mnt/secrets")
+        assert (folder / "secrets" / "cluster.json").stat().st_uid == 1234
+
+        store = f"http://{machine.address}:5000"
+        machine.spawn(sys.executable, "-m", "moto.server", "--host", machine.address, "--port", "5000")
+        eventually(lambda: machine.run("curl", "--silent", "--fail", "-XPUT", f"{store}/safe"), LIMIT_S, "the bucket is made")
+        variables = {
+            "AWS_ENDPOINT_URL": store,
+            "AWS_ACCESS_KEY_ID": "id",
+            "AWS_SECRET_ACCESS_KEY": "secret",
+            "AWS_DEFAULT_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "OTEL_TRACES_EXPORTER": "console",
+        }
+        options = ("--detach", "--name=agent", "--read-only", *(f"--env={name}={value}" for name, value in variables.items()))
+        machine.podman("run", *options, image.NAME, "agent", "-server", "-bootstrap", "-data-dir=/var/lib/rostra", "-backup-to=s3://safe/a")
+        in_agent = functools.partial(machine.podman, "exec", "agent")
+        eventually(lambda: ".snap" in in_agent("rostra", "snapshot", "list", "s3://safe/a"), LIMIT_S, "a backup is in the bucket")
+        in_agent("rostra", "kv", "put", "a", "1")
+        eventually(lambda: "trace_id" in machine.run("sh", "-c", "podman logs agent 2>&1"), LIMIT_S, "a span is exported")
+        in_agent("python", "-c", "import yaml, opentelemetry.exporter.otlp.proto.grpc.trace_exporter")
+
+
+@with_image
+def test_compose_builds_the_image_once() -> None:
+    """The base image gets the wheels, because the build has no network."""
+    with machine_with(image.base()) as machine:
+        context = machine.folder / "source"
+        for source in [*image.sources(), image.DOCKER / "compose.yaml"]:
+            (context / source.relative_to(ROOT)).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(source, context / source.relative_to(ROOT))
+        with_wheels = f"FROM {image.base_name()}\nCOPY . /mnt\nCOPY pip.conf /etc\n".encode()
+        machine.run("podman", "build", "--file=-", f"--tag=docker.io/library/{image.base_name()}", image.wheels(), stdin=with_wheels)
+        file = context / "deploy/docker/compose.yaml"
+        output = machine.run("sh", "-c", '"$@" 2>&1', "sh", COMPOSE, "--file", file, "up", "--build", "--no-start", limit_s=600)
+        assert output.count("ENTRYPOINT") == 1, output
+        up(machine, file)
