@@ -159,7 +159,7 @@ def test_the_image_writes_secrets_into_a_mounted_folder_and_has_the_extras() -> 
 
         store = f"http://{machine.address}:5000"
         machine.spawn(sys.executable, "-m", "moto.server", "--host", machine.address, "--port", "5000")
-        eventually(lambda: machine.run("curl", "--silent", "--fail", "-XPUT", f"{store}/safe"), LIMIT_S, "the bucket is made")
+        eventually(lambda: machine.run("curl", "--silent", "--fail", "-XPUT", f"{store}/safe") == "", LIMIT_S, "the bucket is made")
         variables = {
             "AWS_ENDPOINT_URL": store,
             "AWS_ACCESS_KEY_ID": "id",
