@@ -104,6 +104,7 @@ ON_ETCD = dict.fromkeys(("ca_file", "cert_file", "key_file", "user", "password_f
 """The ``etcd`` block: each of its settings is tried beside the others."""
 
 SPECIAL: dict[str, Any] = {
+    "backup.seal_to": "off",
     "credential_lifetime": "200h",
     "node_id": "0a0b0c0d-0000-4000-8000-000000000001",
     "node_meta": {"rack": "r1"},
@@ -188,7 +189,7 @@ def outcome(key: Key, argv: list[str], machine: Machine, culprit: str) -> Suppor
     beside = ["-dev", *(f'-hcl=tls {{ defaults {{ {name} = "some.pem" }} }}' for name in WITH_CERTIFICATES.get(key.path, ()))]
     if key.path == "server_name":
         beside.append("-hcl=enable_agent_tls_for_checks = true")
-    if key.path in ("backup.interval", "backup.keep"):
+    if key.path in ("backup.interval", "backup.keep", "backup.keep_daily"):
         beside.append("-backup-to=some")
     if key.path == "audit.enabled":
         beside.append('-hcl=audit { sink "file" { path = "audit.json" } }')

@@ -73,7 +73,7 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
         assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
         assert "web" in [each.name for each in status.followers if not each.has_keys]
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
-            await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True))
+            await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
     await world.until(lambda: not troubles.present())
     assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
 
@@ -82,9 +82,9 @@ async def test_only_its_own_token_reports_for_a_node_and_no_report_makes_it_a_se
     secret, other = await admitted(world, "web"), await admitted(world, "db")
     for name, token in (("web", other), ("web", ""), ("nobody", secret)):
         with pytest.raises(PermissionDenied, match="no member"):
-            await reports(world).take(name, token, Membership())
+            await reports(world).take(name, token, Membership(), is_signed=True)
     for _ in range(2):
-        assert (await reports(world).take("WEB", secret, Membership(is_server=True)))[0] is False
+        assert (await reports(world).take("WEB", secret, Membership(is_server=True), is_signed=True))[0] is False
 
 
 async def test_a_client_gets_no_address_of_another_member(world: World) -> None:
