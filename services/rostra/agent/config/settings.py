@@ -206,6 +206,9 @@ class Containers(Group, frozen=True):
     network: str
     token: str
 
+    def __repr__(self) -> str:
+        return f"Containers(enabled={self.enabled}, all={self.all}, network={self.network!r})"
+
 
 class Soa(Group, frozen=True):
     """Numbers of the SOA record."""

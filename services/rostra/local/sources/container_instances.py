@@ -38,11 +38,12 @@ def group_of(container: Container, rules: Rules, signals: Collection[str] = ()) 
     """Returns the instances of a container, or why it has none although it asks for them. ``signals`` were sent to it since its start."""
     name = f"container {container.name.removeprefix('/')}"
     try:
-        return Group(name, *_instances(container, rules, signals))
+        instances, problem = _instances(container, rules, signals)
     except BadRequest as error:
         return Group(name, problem=str(error))
     except ValueError:
         return Group(name, problem="the engine reports a port or an address that is not valid")
+    return Group(name, tuple(instances), problem)
 
 
 def _instances(container: Container, rules: Rules, signals: Collection[str]) -> tuple[list[tuple[Service, list[Check]]], str]:

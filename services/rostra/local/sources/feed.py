@@ -103,11 +103,12 @@ class Feed:
         self._news.set()
 
     def fail(self, reason: str) -> None:
-        if not self._silence:
-            log.warning("source does not answer", extra={"source": self._source.name, "reason": printable(reason)})
-        self._silence = printable(reason) or "No reason is known."
-        self._patient_until = min(self._patient_until, asyncio.get_running_loop().time() + PATIENCE_S)
-        self._news.set()
+        before, self._silence = self._silence, printable(reason) or "No reason is known."
+        if not before:
+            log.warning("source does not answer", extra={"source": self._source.name, "reason": self._silence})
+            self._patient_until = min(self._patient_until, asyncio.get_running_loop().time() + PATIENCE_S)
+        if self._silence != before:
+            self._news.set()
 
     def files_changed(self) -> None:
         """Call it after a reload: a file may have taken an ID of a group, or given one up."""

@@ -1,0 +1,154 @@
+"""The source of containers follows an engine, whatever it answers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable, Iterable
+from pathlib import Path
+
+import pytest
+
+from rostra.local.checks.dialing import Dialer
+from rostra.local.checks.docker_engine import DockerEngine
+from rostra.local.sources.container_instances import Rules
+from rostra.local.sources.containers import AGAIN_S, INSPECT_S, LIST_S, RECONNECT_S, Containers
+from rostra.local.sources.feed import Group
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
+
+from .recorded_engine import RecordedEngine, id_of
+
+
+class Seen:
+    """A receiver. ``lists`` has, by container, the status of its check or else its problem."""
+
+    def __init__(self) -> None:
+        self.lists: list[dict[str, str]] = []
+        self.failure = ""
+
+    def deliver(self, groups: Iterable[Group]) -> None:
+        self.lists.append(
+            {each.name.split()[1]: each.services[0][1][-1].status.value if each.services else each.problem for each in groups}
+        )
+        self.failure = ""
+
+    def fail(self, reason: str) -> None:
+        self.failure = reason
+
+    def has(self, **expected: str) -> Callable[[], bool]:
+        return lambda: self.lists[-1:] == [expected]
+
+
+@contextlib.asynccontextmanager
+async def following(engine: RecordedEngine, folder: Path) -> AsyncIterator[Seen]:
+    seen, path = Seen(), folder / "engine"
+    async with engine.serving(path):
+        task = asyncio.create_task(Containers(DockerEngine({"DOCKER_HOST": f"unix://{path}"}, Dialer()), Rules("n1", "10.0.0.1")).run(seen))
+        try:
+            await until(lambda: bool(seen.lists or seen.failure) and bool(engine.streams or seen.failure))
+            yield seen
+            assert not task.done()
+        finally:
+            task.cancel()
+            await asyncio.wait([task])
+    assert all(each.startswith("GET ") for each in engine.asked)
+
+
+@pytest.fixture
+def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The path of a socket must be short."""
+    return tmp_path_factory.mktemp("e")
+
+
+@pytest.fixture
+def engine() -> RecordedEngine:
+    engine = RecordedEngine()
+    engine.add("a")
+    engine.add("b")
+    return engine
+
+
+async def test_the_first_list_is_complete_and_an_event_costs_no_list(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        assert seen.lists == [{"a": "passing", "b": "passing"}]
+        engine.asked.clear()
+        engine.announce("exec_died", "b")
+        engine.add("c")
+        engine.announce("start", "c")
+        engine.containers[id_of("a")]["State"]["Status"] = "exited"
+        engine.announce("die", "a")
+        await until(seen.has(b="passing", c="passing"))
+        assert set(engine.asked) == {f"GET /containers/{id_of(each)}/json" for each in "ac"}
+
+
+async def test_a_list_makes_up_for_lost_events_and_inspects_only_what_came_or_went(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        engine.asked.clear()
+        engine.add("c")
+        del engine.containers[id_of("a")]
+        await skip(LIST_S)
+        await until(seen.has(b="passing", c="passing"))
+        assert f"GET /containers/{id_of('b')}/json" not in engine.asked
+
+
+async def test_a_health_that_podman_stores_after_its_event_is_seen(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        engine.asked.clear()
+        engine.announce("health_status", "a")
+        await until(lambda: bool(engine.asked))
+        engine.containers[id_of("a")]["State"]["Health"]["Status"] = "unhealthy"
+        await skip(AGAIN_S)
+        await until(seen.has(a="critical", b="passing"))
+
+
+async def test_dockers_stop_signal_is_critical_until_the_next_start(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        engine.announce("kill", "b", signal="1")
+        engine.announce("kill", "a", signal="15")
+        await until(seen.has(a="critical", b="passing"))
+        engine.announce("start", "a")
+        await until(seen.has(a="passing", b="passing"))
+
+
+async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, folder: Path) -> None:
+    huge = {"Id": id_of("nobody"), "x": "y" * (2 << 20)}
+    too_large = "its labels and settings have more than 1048576 bytes"
+    engine.add("c", huge)
+    async with following(engine, folder) as seen:
+        assert seen.lists == [{"a": "passing", "b": "passing", id_of("c")[:12]: too_large}]
+        del engine.containers[id_of("c")]
+        engine.announce("die", "c", **huge)
+        await until(seen.has(a="passing", b="passing"))
+        assert engine.asked.count("GET /containers/json") == 1
+
+
+@pytest.mark.parametrize("status", [500, 0])
+async def test_a_container_that_cannot_be_inspected_is_a_warning_until_it_can(engine: RecordedEngine, folder: Path, status: int) -> None:
+    async with following(engine, folder) as seen:
+        engine.statuses[f"/containers/{id_of('a')}/json"] = status
+        engine.announce("health_status", "a")
+        del engine.containers[id_of("b")]
+        engine.announce("die", "b")
+        await until(lambda: "b" not in seen.lists[-1])
+        await skip(0 if status else INSPECT_S)
+        await until(seen.has(a="warning"))
+        engine.statuses.clear()
+        await skip(LIST_S)
+        await until(seen.has(a="passing"))
+
+
+async def test_after_a_broken_stream_all_are_inspected_again(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        engine.streams.pop().transport.abort()
+        await until(lambda: bool(seen.failure))
+        engine.containers[id_of("a")]["State"]["Status"] = "paused"
+        await skip(RECONNECT_S)
+        await until(seen.has(a="critical", b="passing"))
+        assert (len(seen.lists), seen.failure) == (2, "")
+
+
+async def test_a_refused_list_is_a_silence_and_no_empty_list(engine: RecordedEngine, folder: Path) -> None:
+    engine.statuses["/containers/json"] = 403
+    async with following(engine, folder) as seen:
+        assert (seen.lists, seen.failure) == ([], "The container engine does not answer: no complete list of containers, with status 403.")
