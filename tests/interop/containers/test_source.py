@@ -111,10 +111,17 @@ def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
     with machines(2) as both, httpx.Client(base_url=f"http://{both[0].address}:8000", headers={"Host": "shop.example"}) as client:
         one, two = both
 
+        def routed() -> list[int]:
+            """The ports that Traefik sends requests to. A request that hangs would hide when this changes."""
+            service = client.get(f"http://{one.address}:8080/api/http/services/web@consulcatalog").json()
+            return sorted(int(each["url"].rpartition(":")[2]) for each in service["loadBalancer"]["servers"])
+
         def answers() -> set[str]:
-            """The host names of the containers that get twelve requests, and every failure."""
+            """The host names of the containers that get twelve requests, or a failure."""
             try:
-                return {each.text.strip() if each.is_success else "error" for each in (client.get("/hostname") for _ in range(12))}
+                return {
+                    each.text.strip() if each.is_success else "error" for each in (client.get("/hostname", timeout=1) for _ in range(12))
+                }
             except httpx.TransportError:
                 return {"error"}
 
@@ -123,13 +130,16 @@ def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
             machine.podman("commit", machine.podman("create", machine.busybox(), "httpd", "-f", "-h", "/etc"), "localhost/shop")
             (machine.folder / "compose.yaml").write_text(from_guide("yaml")[0])
             machine.compose(machine.folder / "compose.yaml", "up", "-d")
-        one.spawn(BINARIES / "traefik", *shlex.split(traefik)[1:])
+        one.spawn(BINARIES / "traefik", *shlex.split(traefik)[1:], "--api.insecure=true")
         here, there = (machine.podman("ps", "--quiet").split() for machine in both)
         assert len(here) == len(there) == 2
         wait_for("all four replicas answer", lambda: answers() == {*here, *there})
 
+        left = routed()
+        left.remove(int(two.podman("port", there[0], "80").rpartition(":")[2]))
         two.podman("kill", there[0])
-        wait_for("a killed container gets no request", lambda: answers() == {*here, there[1]})
+        wait_for("a killed container gets no request", lambda: routed() == left)
+        wait_for("the other three answer", lambda: answers() == {*here, there[1]})
         two.kill()
         passing = ("busybox", "wget", "-qO-", "127.0.0.1:8500/v1/health/service/web?passing")
         wait_for(

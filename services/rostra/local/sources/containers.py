@@ -1,6 +1,6 @@
 """The source of containers: follows a Docker or Podman engine, and only reads from it.
 
-An event or a list only says which container to inspect. So their order does not matter, and the next list makes up for a lost event.
+Each event and each list says which containers to inspect, and the inspection has the last word. So the next list makes up for a lost event.
 """
 
 from __future__ import annotations
@@ -118,6 +118,8 @@ class _Connection:
             self._signals.setdefault(container_id, set()).add(attributes["signal"][:16])
         elif event.action in ("die", "start"):
             self._signals.pop(container_id, None)
+        if event.action == "die" and container_id in self._groups:  # an inspection may wait until the engine has cleaned up
+            self._note(container_id, None)
         self._look_at(container_id).set()
 
     def _look_at(self, container_id: str) -> asyncio.Event:

@@ -111,6 +111,13 @@ async def test_dockers_stop_signal_is_critical_until_the_next_start(engine: Reco
         await until(seen.has(a="passing", b="passing"))
 
 
+async def test_a_container_that_dies_is_gone_before_the_engine_can_inspect_it(engine: RecordedEngine, folder: Path) -> None:
+    async with following(engine, folder) as seen:
+        engine.statuses[f"/containers/{id_of('a')}/json"] = 0
+        engine.announce("die", "a")
+        await until(seen.has(b="passing"))
+
+
 async def test_huge_labels_cost_only_their_container(engine: RecordedEngine, folder: Path) -> None:
     huge = {"Id": id_of("nobody"), "x": "y" * (2 << 20)}
     too_large = "its labels and settings have more than 1048576 bytes"
