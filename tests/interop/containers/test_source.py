@@ -126,7 +126,7 @@ def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
                 return {"error"}
 
         for machine, line in zip(both, agents.splitlines(), strict=True):
-            machine.spawn(ROSTRA, *shlex.split(line, comments=True)[1:])
+            machine.spawn(ROSTRA, *shlex.split(line, comments=True)[1:], f"-client=127.0.0.1 {machine.address}")
             machine.podman("commit", machine.podman("create", machine.busybox(), "httpd", "-f", "-h", "/etc"), "localhost/shop")
             (machine.folder / "compose.yaml").write_text(from_guide("yaml")[0])
             machine.compose(machine.folder / "compose.yaml", "up", "-d")
@@ -138,7 +138,8 @@ def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
         left = routed()
         left.remove(int(two.podman("port", there[0], "80").rpartition(":")[2]))
         two.podman("kill", there[0])
-        wait_for("a killed container gets no request", lambda: routed() == left)
+        wait_for("a killed container is out of DNS", lambda: in_dns(one, "web") == left)
+        wait_for("and then gets no request", lambda: routed() == left)
         wait_for("the other three answer", lambda: answers() == {*here, there[1]})
         two.kill()
         passing = ("busybox", "wget", "-qO-", "127.0.0.1:8500/v1/health/service/web?passing")
