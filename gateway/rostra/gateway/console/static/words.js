@@ -558,6 +558,7 @@ const WORDS = {
   "status.network": ["Network", "网络"],
   "status.clock": ["Clocks", "时钟"],
   "status.progress": ["Progress of the log", "日志进度"],
+  "status.sources": ["Containers and pods", "容器与 Pod"],
   "status.roles": ["Service", "组件"],
   "process.running": ["running", "运行中"],
   "process.waiting": ["waiting", "等待中"],
