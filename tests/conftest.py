@@ -60,6 +60,8 @@ SHORT = (
     "process/gossip/test_wan.py", "process/local/test_at_once.py", "process/tls/test_role_doors.py",
 )  # fmt: skip
 """The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
+BY_HAND = TESTS / "deployment"
+"""This folder is in neither set. Its tests run only if the command line names it."""
 MARKED = re.compile(r"mark\.(long|interop)|hypothesis")
 """A file that is not in ``LONG`` has long tests only if its text has this."""
 PATIENCE = 2
@@ -100,6 +102,8 @@ def wants_short_set(config: pytest.Config) -> bool:
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     """The short set does not import long files: that takes time, and libraries that the README's command does not install. The
     long set does not import short files, which would take each process ten seconds."""
+    if collection_path == BY_HAND:
+        return True
     if config.option.markexpr == "long" and collection_path.match("test_*.py"):
         return None if may_have_long_tests(collection_path) else True
     return True if wants_short_set(config) and is_long(collection_path) else None

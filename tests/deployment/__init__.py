@@ -1,0 +1,7 @@
+"""The Helm chart on a real Kubernetes. No set has these tests: they run only if the command line names this folder.
+
+``install``        a script that installs the programs
+``kubernetes``     the control plane, three nodes, and a machine outside
+``scenes``         what an operator does with the chart, and what must then hold
+``test_chart``     plays the scenes in order
+"""
