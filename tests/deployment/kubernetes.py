@@ -61,7 +61,7 @@ class Machine:
     def start(self, *command: str | Path) -> None:
         """Starts a program that ends with the namespaces. Its log is in the machine's folder."""
         log = self.folder / f"{Path(command[0]).name}.log"
-        self.run("sh", "-c", '"$@" >>"$0" 2>&1 &', log, *command)
+        self.run("sh", "-c", 'setsid "$@" >>"$0" 2>&1 &', log, *command)
 
     def write(self, name: str, content: object) -> Path:
         """Writes text as it is, and anything else as JSON."""
