@@ -114,7 +114,7 @@ def the_cluster_is_closed(operator: Operator) -> None:
     servers = operator.server_addresses().values()
     for at in (*(f"http://{node.address}:8500" for node in operator.cluster.nodes), *(f"https://{each}:8501" for each in servers)):
         assert operator.ask("PUT", "/v1/kv/a", at=at, is_anonymous=True, content="x").status_code == 403, at
-        assert operator.ask("GET", "/v1/operator/keyring", at=at, is_anonymous=True).status_code == 403, at
+        assert operator.ask("GET", "/v1/operator/keyring", at=at, is_anonymous=True).text == "Reading keyring denied by ACLs", at
         assert operator.ask("GET", "/v1/kv/installed", at=at, is_anonymous=True).status_code == 403, at
     assert operator.ask("GET", "/v1/kv/a").status_code == 404
     assert operator.ask("GET", "/v1/operator/keyring").json()[0]["Keys"]
