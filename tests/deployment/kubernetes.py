@@ -59,7 +59,7 @@ class Machine:
         return done.stdout
 
     def start(self, *command: str | Path) -> None:
-        """Starts a program that ends with the namespaces. Its log is in the machine's folder."""
+        """Starts a daemon, in its own session. It ends with the namespaces, and logs to the machine's folder."""
         log = self.folder / f"{Path(command[0]).name}.log"
         self.run("sh", "-c", 'setsid "$@" >>"$0" 2>&1 &', log, *command)
 
