@@ -33,7 +33,7 @@ _OF_ROLE: Final = {
     "gossip": "node* datacenter server server-port bootstrap* retry-* join* rejoin bind advertise* serf-* encrypt *-keyring-file init-from",
     "consensus": "gossip catalog bootstrap* bind server-port consensus-engine etcd-*",
     "catalog": "gossip consensus observer *-query-time admission-port backup-to",
-    "local": "gossip consensus catalog node-meta server-port enable-*-checks check_output_max_size kubernetes",
+    "local": "gossip consensus catalog node-meta server-port enable-*-checks check_output_max_size containers kubernetes",
     "dns": "gossip catalog client dns-* *domain recursor",
     "gateway": "gossip catalog local client http* grpc-port *domain recursor *-query-time allow-write-http-from ui*",
 }
