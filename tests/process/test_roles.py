@@ -50,6 +50,7 @@ def six(breakable: Deployment) -> Deployment:
     except (AssertionError, RuntimeError):
         breakable.kill()
         breakable.start()
+    eventually(lambda: breakable.api.get("/v1/agent/members").json()[0]["Tags"]["cluster"], 10.0, "the server has announced its cluster")
     return breakable
 
 

@@ -104,9 +104,9 @@ def test_dns_follows_the_containers_with_access_control_and_through_restarts() -
 
 
 @pytest.mark.skipif(not os.environ.get("TESTS_FULL_SIZE"), reason="runs with TESTS_FULL_SIZE=1")
-@pytest.mark.interop(str(BINARIES / "traefik"))
 @with_podman
-def test_one_traefik_routes_to_the_replicas_on_two_machines() -> None:
+def test_one_traefik_routes_to_the_replicas_on_two_machines(require) -> None:
+    require(str(BINARIES / "traefik"))
     agents, traefik = from_guide("sh")
     with machines(2) as both, httpx.Client(base_url=f"http://{both[0].address}:8000", headers={"Host": "shop.example"}) as client:
         one, two = both

@@ -151,7 +151,7 @@ def agents(variant: str, secrets: Secrets, folder: Path) -> Iterator[tuple[str, 
     """Yields the component, each of its containers, and the settings that rostra starts with there."""
     objects = objects_of(variant)
     for component, pod in pods_in(objects).items():
-        places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets/rostra", "/var/lib/rostra")}
+        places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets/rostra")}
         for container in pod["containers"]:
             start = started(objects, pod, container, secrets, "node-0", "10.1.0.7").replaced(places)
             start.write_files()

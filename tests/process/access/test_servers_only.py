@@ -33,6 +33,8 @@ ACL: Final = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ init
 NAMES: Final = "verify_server_hostname = true"
 CONSENSUS, GOSSIP = "/rostra.v1.ConsensusService/", "/rostra.v1.GossipService/"
 REFUSED: Final = "PERMISSION_DENIED"
+FOR_AGENTS: Final = {"CheckMembers"}
+"""A client agent asks whether its own callers are admitted."""
 OPEN_WARNING: Final = "access control does not stop a program that joins gossip as a server"
 Certificate = tuple[Path, Path, Path]
 """The files of the authority, the certificate and its key."""
@@ -206,11 +208,12 @@ def test_where_names_are_checked_only_the_certificate_of_a_server_of_this_datace
     with started(Servers(tmp_path, 1, flags, first_host=31, network=NETWORK)) as servers:
         (server,), door = servers.all, flags[-1].partition("=")[2]
         client, cli = made(pki, "client", domain), made(pki, "cli", domain)
-        for stranger in (client, cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
+        for stranger in (cli, made(pki, "server"), made(pki, "server", domain, "-dc=dc2")):
             assert_closed_and_working(servers, certificate=stranger)
+        assert open_to(port_of(server), certificate=client) == FOR_AGENTS
         assert open_to(door, Listener.ROLE_DOOR, certificate=cli) == set()
         reads = {"GetStatus", "ListMembers", "WatchMembers", "ListCoordinates", "WatchUserEvents"}
-        assert open_to(door, Listener.ROLE_DOOR, certificate=client) == reads
+        assert open_to(door, Listener.ROLE_DOOR, certificate=client) == reads | FOR_AGENTS
         assert open_to(door, Listener.ROLE_DOOR, certificate=cli, token=token_with(server, 'keyring = "read"')) == {"ListKeys"}
         another = made(pki, "server", domain)
         assert call(port_of(server), f"{CONSENSUS}Propose", certificate=another) == "INVALID_ARGUMENT"
@@ -229,7 +232,11 @@ def test_without_access_control_consuls_certificates_protect_the_log_and_operato
         for kind in ("server", "client")
     )
     with started(Servers(tmp_path, 2, [tls_flag(of_server)], first_host=41, network=NETWORK)) as servers:
-        assert open_to(port_of(servers.all[0]), certificate=of_client) == {"GetConfiguration", "ChangeMember", "TransferLeadership"}
+        assert open_to(port_of(servers.all[0]), certificate=of_client) == FOR_AGENTS | {
+            "GetConfiguration",
+            "ChangeMember",
+            "TransferLeadership",
+        }
 
 
 def test_the_roles_of_a_client_node_meet_with_its_certificate_and_another_client_needs_a_token(tmp_path: Path, pki: Pki) -> None:

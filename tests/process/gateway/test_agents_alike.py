@@ -212,6 +212,10 @@ ELSEWHERE = {
         ("/v1/query", "/v1/query/{query}", "/v1/query/{query}/execute", "/v1/query/{query}/explain"),
         "tests/interop/gateway/test_queries_against_consul.py",
     ),
+    **dict.fromkeys(
+        ("/v1/operator/secrets", "/v1/operator/secrets/authority", "/v1/operator/secrets/gossip-key"),
+        "not of Consul; tests/process/admission/test_secrets.py",
+    ),
     "/v1/agent/version": "not in 1.8.7; tests/unit/gateway/api/agent/test_agent.py",
     "/v1/operator/autopilot/state": "not in 1.8.7; tests/process/cluster/test_membership.py",
     "/v1/operator/raft/transfer-leader": "not in 1.8.7; tests/process/consensus/test_operator.py",
