@@ -59,6 +59,10 @@ class BlockingQueries:
             answer = self._http.get(url)
         except httpx.HTTPError as error:
             raise Unanswered from error
+        except RuntimeError as error:
+            if self._http.is_closed:  # by another thread, just before this request
+                raise Unanswered from error
+            raise
         if answer.status_code >= httpx.codes.INTERNAL_SERVER_ERROR:
             raise Unanswered(answer.text)
         seen, self._index = seen_in(BATON, answer), int(answer.headers["X-Consul-Index"])
