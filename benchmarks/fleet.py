@@ -1,160 +1,93 @@
-"""The traffic of a fleet, beside Consul: what a request costs all agents together, and how many varied reads one server answers.
+"""The requests of a fleet, beside Consul: how many one server answers, and what one costs all agents together. ``report.py`` runs them.
 
-Three durable servers and a client agent of each program hold 1,000 nodes, 3,000 services, 100,000 keys and 5,000 tokens (``fleet_data``).
-The two are measured in turn, with the same requests (``fleet_operations``). What the agents use at rest is subtracted.
+Both programs hold the same data (``fleet_data``), and get the same requests (``fleet_operations``) in turn.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
+import itertools
 import json
-import re
-import sys
-import tempfile
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import ExitStack, asynccontextmanager
-from dataclasses import dataclass, replace
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import fleet_data as data
-import rows
-import uvloop
-from fleet_cluster import Fleet, running_fleet
+from fleet_cluster import Fleet
 from fleet_load import Connection, Door, Http, Request, send_all, watch
-from fleet_operations import WATCHERS, Draw, Traffic
-from http_agents import programs
-from rows import Row
+from fleet_operations import Draw, Names, Traffic, unasked_names, watched
 
 SESSIONS: Final = 1000
 REST_S: Final = 3.0
 CHANGES_A_SECOND: Final = 50
-MOST_COST: Final = 1.5
+CONNECTIONS: Final = 16
+ROUNDS: Final = 3
+"""The unasked names last for so many, and DNS from cold needs a server for each."""
+WARM_AFTER: Final = 3
+"""Requests for a name."""
 
 
-@dataclass(frozen=True)
-class Case:
-    """A row. By default the client agent is asked, and the figure is processor time; with ``rate``, the leader, and requests a second."""
-
-    name: str
-    draw: Draw
-    uniform: bool = False
-    connections: int = 16
-    rate: bool = False
-    wanted: float | None = MOST_COST
-
-
-def varied(name: str, draw: Draw) -> list[Case]:
-    return [Case(f"{name}, Zipf", draw), Case(f"{name}, uniform", draw, uniform=True)]
-
-
-def alone(request: Http, *, secure: bool = False) -> Http:
-    return request._replace(alone=True, secure=secure)
-
-
-MIX: Final = Case("the mix", Traffic.mix, wanted=0.5)
-UNDER_CHANGE: Final = Case("health of 500 changing instances", Traffic.health_under_change, rate=True, wanted=20)
-COSTS: Final = [
-    MIX,
-    Case("DNS, one service", lambda traffic: traffic.dns(0)),
-    *varied("DNS", Traffic.dns),
-    Case("health, one service and token", lambda traffic: traffic.health(0, token=0)),
-    Case("the same on new connections", lambda traffic: alone(traffic.health(0, token=0))),
-    *varied("health", Traffic.health),
-    Case("health of 300, new filters", Traffic.new_filter),
-    Case("prepared query", Traffic.query),
-    Case("change an instance", Traffic.change_instance),
-    Case("pass a TTL check", Traffic.pass_check),
-    *varied("read a key", Traffic.read_key),
-    Case("read a key, one connection", Traffic.read_key, connections=1, wanted=None),
-    Case("read a key, new HTTPS connections", lambda traffic: alone(traffic.read_key(), secure=True)),
-    Case("read a key, 500 tokens", lambda traffic: traffic.read_key_with_one_of(500)),
-    Case("read a key, 5,000 tokens", lambda traffic: traffic.read_key_with_one_of(5000)),
-    Case("`?recurse`, 10 keys", Traffic.list_folder),
-    Case("`?recurse`, 1,000 keys", lambda traffic: traffic.list_team("recurse")),
-    Case("`?keys`, 1,000 names", lambda traffic: traffic.list_team("keys")),
-    Case("write a key", Traffic.write_key),
-    Case("write a key, one connection", Traffic.write_key, connections=1, wanted=None),
-    Case("transaction, one read", Traffic.read_in_transaction),
-    Case("transaction, one write", Traffic.write_in_transaction),
-    Case("transaction, 32 writes", lambda traffic: traffic.write_in_transaction(32)),
-    Case("renew a session", Traffic.renew),
-    Case("create a session", Traffic.create_session),
-]
-_VARIED_READS: Final[dict[str, Draw]] = {
-    "keys": Traffic.read_key,
-    "short lists": Traffic.list_folder,
-    "health": Traffic.health,
-    "DNS": Traffic.dns,
-    "status": Traffic.status,
-    "keys on new connections": lambda traffic: alone(traffic.read_key()),
-}
-RATES: Final = [
-    replace(case, name=f"rate: {case.name}")
-    for case in (
-        *(Case(name, draw, uniform=True, rate=True, wanted=1) for name, draw in _VARIED_READS.items()),
-        Case("DNS of a popular service", lambda traffic: traffic.dns(0), rate=True, wanted=6),
-        UNDER_CHANGE,
-    )
-]
-
-
-@dataclass(frozen=True)
+@dataclass
 class Side:
-    """A fleet, its sessions, and the share of a core that it uses at rest."""
+    """A fleet, and what it was asked so far. ``rest`` is the share of a core that it uses without requests."""
 
     fleet: Fleet
-    sessions: Sequence[str]
-    rest: float
+    sessions: list[str] = field(default_factory=list)
+    rest: float = 0.0
+    unasked: Names = field(default_factory=unasked_names)
+    dns_passes: Counter[str] = field(default_factory=Counter)
+    seeds: Iterator[int] = field(default_factory=lambda: itertools.count(2))
+
+    def traffic(self, names: Names | None = None, *, uniform: bool = False) -> Traffic:
+        return Traffic(next(self.seeds), self.sessions, uniform=uniform, tokens=self.fleet.access, names=names)
 
 
-async def prepare(fleet: Fleet) -> Side:
-    """Creates the sessions that the folder does not have yet, and uses each token once."""
-    traffic, door = Traffic(0, ()), fleet.door()
-    sessions = [session["ID"] for session in fleet.agents[0].get("/v1/session/list")][:SESSIONS]
-    missing = (traffic.create_session() for _ in range(SESSIONS - len(sessions)))
-    await send_all(door, missing, 16, lambda answer: sessions.append(json.loads(answer.body)["ID"]))
-    for each in (door, fleet.door(of_leader=True)):  # the agents of a fleet have seen its tokens before
-        await send_all(each, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), 16)
+async def prepare(side: Side) -> None:
+    """Creates the sessions, uses each token once, and measures the rest."""
+    fleet, traffic = side.fleet, side.traffic()
+    creations = (traffic.create_session() for _ in range(SESSIONS))
+    await send_all(fleet.door(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
+    if fleet.access:  # the agents of a fleet have seen its tokens before
+        for door in (fleet.door(), fleet.door(of_leader=True)):
+            await send_all(door, (traffic.read_key(token % data.TEAMS, token=token) for token in range(data.TOKENS)), CONNECTIONS)
     shares = []
     for _ in range(3):
         before = fleet.processor_s()
         await asyncio.sleep(REST_S / 3)
         shares.append((fleet.processor_s() - before) / (REST_S / 3))
-    return Side(fleet, sessions, min(shares))
-
-
-def for_seconds(seconds: float, draw: Callable[[], Request]) -> Iterator[Request]:
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        yield draw()
+    side.rest = min(shares)
 
 
 @asynccontextmanager
-async def background(case: Case, door: Door) -> AsyncIterator[None]:
-    """The watchers of the mix, or the changes of the large service."""
-    traffic, parked = Traffic(1, ()), asyncio.Semaphore(0)
+async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
+    """The blocking queries of the mix."""
+    traffic, parked, tasks = side.traffic(), asyncio.Semaphore(0), []
     async with asyncio.TaskGroup() as group:
-        tasks = []
-        if case.draw is MIX.draw:
-            for read, count in ((traffic.health, data.SERVICES), (traffic.read_key, data.KEYS)):
-                for _ in range(WATCHERS):
-                    number = traffic.draw(count)
-                    token = traffic.draw(data.TOKENS // data.TEAMS) * data.TEAMS + number % data.TEAMS
-                    after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
-                    tasks.append(group.create_task(watch(door, after, parked.release)))
-                    await parked.acquire()
-        if case.draw is UNDER_CHANGE.draw:
-            tasks.append(group.create_task(keep_changing(door, traffic)))
+        for read, numbers in zip((traffic.health, traffic.read_key), watched(), strict=True):
+            for number in numbers:
+                token = traffic.draw(data.TOKENS // data.TEAMS) * data.TEAMS + number % data.TEAMS
+                after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
+                tasks.append(group.create_task(watch(door, after, parked.release)))
+                await parked.acquire()
         yield
         for task in tasks:
             task.cancel()
 
 
-async def keep_changing(door: Door, traffic: Traffic) -> None:
+@asynccontextmanager
+async def changes(side: Side, door: Door) -> AsyncIterator[None]:
+    """The changes of the large service."""
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(_keep_changing(door, side.traffic()))
+        yield
+        task.cancel()
+
+
+async def _keep_changing(door: Door, traffic: Traffic) -> None:
     connection, next_at = await Connection.open(door), time.monotonic()
     try:
         while True:
@@ -165,59 +98,162 @@ async def keep_changing(door: Door, traffic: Traffic) -> None:
         connection.transport.close()
 
 
-async def measure(case: Case, side: Side, seed: int, seconds: float) -> float:
-    """Requests a second, or µs of processor time for each."""
-    traffic, door = Traffic(seed, side.sessions, uniform=case.uniform), side.fleet.door(of_leader=case.rate)
-    async with background(case, door):
-        began, used_s = time.monotonic(), side.fleet.processor_s()
-        count = await send_all(door, for_seconds(seconds, partial(case.draw, traffic)), case.connections)
-        took_s, used_s = time.monotonic() - began, side.fleet.processor_s() - used_s
-    return count / took_s if case.rate else (used_s - side.rest * took_s) / count * 1e6
+@dataclass(frozen=True)
+class Case:
+    """A row. By default the client agent is asked, and the figure is processor time; with ``rate``, the leader, and requests a second."""
+
+    name: str
+    draw: Draw
+    rate: bool = False
+    uniform: bool = False
+    connections: int = CONNECTIONS
+    background: Callable[[Side, Door], AbstractAsyncContextManager[None]] = lambda side, door: nullcontext()
+
+    @property
+    def unit(self) -> str:
+        return "requests/s" if self.rate else "µs"
+
+    async def warm_up(self, side: Side, seconds: float) -> None:
+        """A short round that does not count."""
+        await self.sample(side, 0, seconds / 3)
+
+    async def sample(self, side: Side, round_number: int, seconds: float) -> float:
+        return await self._measure(side, _for_seconds(seconds, partial(self.draw, self._traffic(side))))
+
+    def _traffic(self, side: Side) -> Traffic:
+        return side.traffic(uniform=self.uniform or self.rate)
+
+    async def _measure(self, side: Side, requests: Iterator[Request], door: Door | None = None) -> float:
+        door = door or side.fleet.door(of_leader=self.rate)
+        async with self.background(side, door):
+            began, used_s = time.monotonic(), side.fleet.processor_s()
+            count = await send_all(door, requests, self.connections)
+            took_s, used_s = time.monotonic() - began, side.fleet.processor_s() - used_s
+        return count / took_s if self.rate else (used_s - side.rest * took_s) / count * 1e6
 
 
-async def compare(case: Case, sides: Sequence[Side], rounds: int, seconds: float) -> Row:
-    """A first round fills the caches of both, and does not count."""
+@dataclass(frozen=True, kw_only=True)
+class Cold(Case):
+    """Each request has a name that no agent was asked for. A round has ``share`` times as many requests as there are keys."""
+
+    share: float
+
+    async def warm_up(self, side: Side, seconds: float) -> None:
+        pass
+
+    async def sample(self, side: Side, round_number: int, seconds: float) -> float:
+        return await self._measure(side, iter(self.requests(side)))
+
+    def requests(self, side: Side) -> list[Request]:
+        traffic = side.traffic(side.unasked, uniform=self.rate)
+        return [self.draw(traffic) for _ in range(round(self.share * data.KEYS))]
+
+
+@dataclass(frozen=True, kw_only=True)
+class EarlyDns(Case):
+    """Asks a server for every service of the first set, ``passes`` times, after it was asked ``before`` times. Each round has its own."""
+
+    before: int
+    passes: int
+
+    async def warm_up(self, side: Side, seconds: float) -> None:
+        pass
+
+    async def sample(self, side: Side, round_number: int, seconds: float) -> float:
+        door, traffic = side.fleet.door_at(side.fleet.agents[round_number].host), side.traffic()
+        questions = [traffic.dns(number) for number in traffic.rng.sample(range(data.SERVICES), data.SERVICES)]
+        await send_all(door, iter(questions * (self.before - side.dns_passes[door.host])), self.connections)
+        side.dns_passes[door.host] = self.before + self.passes
+        return await self._measure(side, iter(questions * self.passes), door)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Warm(Case):
+    """The agent was asked for the known names before, with each of ``reads``. A rate asks only for these; the mix follows Zipf's law."""
+
+    reads: Sequence[Draw]
+
+    async def warm_up(self, side: Side, seconds: float) -> None:
+        door = side.fleet.door(of_leader=self.rate)
+        for read in self.reads:
+            known = _known()
+            traffic = side.traffic(Names(*(itertools.cycle(range(count)) for count in known)), uniform=True)
+            count = known[0] if read in (Traffic.dns, Traffic.health) else known[1]
+            await send_all(door, map(read, itertools.repeat(traffic, WARM_AFTER * count)), self.connections)
+        await super().warm_up(side, seconds)
+
+    def _traffic(self, side: Side) -> Traffic:
+        traffic = super()._traffic(side)
+        if self.rate:
+            traffic.names = traffic.drawn_names(*_known())
+        return traffic
+
+
+def _known() -> tuple[int, int, int]:
+    """The numbers of services, keys and folders."""
+    return data.SERVICES, data.KEYS // 100, data.KEYS // 100
+
+
+def _for_seconds(seconds: float, draw: Callable[[], Request]) -> Iterator[Request]:
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        yield draw()
+
+
+def _alone(request: Http, *, secure: bool = False) -> Http:
+    return request._replace(alone=True, secure=secure)
+
+
+def _on_new_connection(traffic: Traffic) -> Http:
+    return _alone(traffic.read_key())
+
+
+CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any name
+    EarlyDns("DNS of 3,000 services, cold", Traffic.dns, rate=True, before=0, passes=1),
+    EarlyDns("DNS of 3,000 services, second and third time", Traffic.dns, rate=True, before=1, passes=2),
+    Cold("keys, cold", Traffic.read_key, rate=True, share=0.06),
+    Cold("lists, cold", Traffic.list_folder, rate=True, share=0.015),
+    Cold("keys on new connections, cold", _on_new_connection, rate=True, share=0.025),
+    Cold("puts, cold", Traffic.write_key, rate=True, share=0.02),
+    Cold("health, cold", Traffic.health, rate=True, share=0.01),
+    Cold("the mix, cold", Traffic.mix, background=watchers, share=0.015),
+    Case("a lone read", Traffic.read_key, connections=1),
+    Case("a lone write", Traffic.write_key, connections=1),
+    Case("status", Traffic.status, rate=True),
+    Warm("keys, warm", Traffic.read_key, rate=True, reads=[Traffic.read_key]),
+    Warm("lists, warm", Traffic.list_folder, rate=True, reads=[Traffic.list_folder]),
+    Warm("keys on new connections, warm", _on_new_connection, rate=True, reads=[Traffic.read_key]),
+    Warm("puts, warm", Traffic.write_key, rate=True, reads=[Traffic.read_key]),
+    Warm("DNS of 3,000 services, warm", Traffic.dns, rate=True, reads=[Traffic.dns]),
+    Warm("health, warm", Traffic.health, rate=True, reads=[Traffic.health]),
+    Case("DNS of a popular service", lambda traffic: traffic.dns(0), rate=True),
+    Case("health of 500 changing instances", Traffic.health_under_change, rate=True, background=changes),
+    Warm("the mix, warm", Traffic.mix, background=watchers, reads=[Traffic.read_key, Traffic.list_folder, Traffic.health, Traffic.dns]),
+)
+MORE: Final[Sequence[Case]] = (
+    Case("health of 300, new filters", Traffic.new_filter),
+    Case("prepared query", Traffic.query),
+    Case("change an instance", Traffic.change_instance),
+    Case("pass a TTL check", Traffic.pass_check),
+    Case("read a key", Traffic.read_key, uniform=True),
+    Case("read a key, new HTTPS connections", lambda traffic: _alone(traffic.read_key(), secure=True)),
+    Case("`?recurse`, 1,000 keys", lambda traffic: traffic.list_team("recurse")),
+    Case("`?keys`, 1,000 names", lambda traffic: traffic.list_team("keys")),
+    Case("write a key", Traffic.write_key),
+    Case("transaction, one read", Traffic.read_in_transaction),
+    Case("transaction, one write", Traffic.write_in_transaction),
+    Case("transaction, 32 writes", lambda traffic: traffic.write_in_transaction(32)),
+    Case("renew a session", Traffic.renew),
+    Case("create a session", Traffic.create_session),
+)
+"""Further kinds of requests, without a target."""
+
+
+async def compare(case: Case, sides: Sequence[Side], seconds: float) -> list[list[float]]:
+    """Returns the samples of each side. The sides take turns, and go first in turn."""
     samples: list[list[float]] = [[] for _ in sides]
-    for number in range(rounds + 1):
-        for which in range(len(sides))[:: 1 if number % 2 else -1]:
-            samples[which].append(await measure(case, sides[which], int(time.time()) % 100_000 * 10 + number, seconds))
-    ours, peers = samples[0][1:], samples[1][1:] if len(sides) > 1 else []
-    unit = "requests/s" if case.rate else "µs"
-    row = Row(name=case.name, unit=unit, ours=ours, peers=peers, more_is_better=case.rate, wanted=case.wanted)
-    beside = (
-        f"{row.peer_value:8.0f} {row.ratio:6.2f}  {'' if row.is_reached is not False else f'wanted {case.wanted}'}" if row.ratio else ""
-    )
-    print(f"{case.name:42} {row.value:8.0f} {unit:10} {beside}", flush=True)
-    return row
-
-
-async def run(fleets: Sequence[Fleet], options: argparse.Namespace) -> None:
-    sides, found = await asyncio.gather(*map(prepare, fleets)), []
-    print("at rest:", ", ".join(f"{side.fleet.name} {side.rest:.1%} of a core" for side in sides))
-    for case in (*RATES, *COSTS):
-        if re.search(options.only, case.name):
-            found.append(await compare(case, sides, options.rounds, options.seconds))
-            rows.write(options.json, found)
-    for fleet in fleets:
-        print(f"{fleet.name}, MB of the servers and the client:", *(f"{each:.0f}" for each in fleet.memory_mb()))
-
-
-def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("-rounds", type=int, default=3)
-    parser.add_argument("-seconds", type=float, default=2.0, help="of each round")
-    parser.add_argument("-only", default="", help="a regular expression for the rows")
-    parser.add_argument("-keep", type=Path, metavar="FOLDER", help="store the data here, and use it again in the next run")
-    parser.add_argument("-network", default="127.31.0", help="the first three bytes of the agents' addresses; the same for each -keep")
-    parser.add_argument("-alone", action="store_true", help="without Consul")
-    rows.add_option(parser)
-    options = parser.parse_args()
-    with ExitStack() as stack:
-        folder = (options.keep or Path(stack.enter_context(tempfile.TemporaryDirectory()))).absolute()
-        chosen = programs()[: 1 if options.alone else 2]
-        uvloop.run(run([stack.enter_context(running_fleet(each, folder / each.name, options.network)) for each in chosen], options))
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    await asyncio.gather(*(case.warm_up(side, seconds) for side in sides))
+    for number in range(ROUNDS):
+        for which in range(len(sides))[:: -1 if number % 2 else 1]:
+            samples[which].append(await case.sample(sides[which], number, seconds))
+    return samples

@@ -1,7 +1,8 @@
-"""Three durable servers and a client agent of one program, with TLS between them, encrypted gossip and access control that denies."""
+"""Three durable servers and a client agent of one program, with TLS between them, encrypted gossip, and optional access control."""
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shutil
 import ssl
@@ -9,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -25,6 +26,7 @@ from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 START_S: Final = 180.0
+STAGE_S: Final = 300.0
 PORTS: Final = Ports(http=8500, dns=8600, grpc=8502, server=8300, serf_lan=8301, serf_wan=8302)
 HTTPS: Final = 8501
 
@@ -35,18 +37,27 @@ Stages = Callable[[], Iterator[tuple[str, Iterator[Http]]]]
 class Fleet:
     """``agents`` are the servers, and last the client."""
 
-    name: str
+    program: Program
     agents: list[Agent]
     tls: ssl.SSLContext
+    access: bool
+    start_agent: Callable[[int], AbstractContextManager[Agent]]
+    """Runs the agent with a number; from 4 on, a further client. It does not wait for an answer."""
+
+    @property
+    def name(self) -> str:
+        return self.program.name
 
     def door(self, of_leader: bool = False) -> Door:
         host = self.agents[0].get("/v1/status/leader").partition(":")[0] if of_leader else self.agents[-1].host
+        return self.door_at(host)
+
+    def door_at(self, host: str) -> Door:
         return Door(host, PORTS.http, HTTPS, PORTS.dns, self.tls)
 
     def processor_s(self) -> float:
-        """Of all agents together, in nanoseconds' precision."""
-        clocks = [~agent.process.pid << 3 | 2 for agent in self.agents]  # Linux's CPU clock of a process: clock_getcpuclockid(3)
-        return sum(map(time.clock_gettime, clocks))
+        """Of all agents together."""
+        return sum(map(processor_s, self.agents))
 
     def memory_mb(self) -> list[float]:
         """Anonymous resident memory of each agent."""
@@ -54,30 +65,40 @@ class Fleet:
         return [(memory.rss - memory.shared) / 1e6 for memory in each]
 
 
+def processor_s(agent: Agent) -> float:
+    """In nanoseconds' precision."""
+    return time.clock_gettime(~agent.process.pid << 3 | 2)  # Linux's CPU clock of a process: clock_getcpuclockid(3)
+
+
 @contextmanager
-def running_fleet(program: Program, folder: Path, network: str, stages: Stages = data.stages) -> Iterator[Fleet]:
+def running_fleet(program: Program, folder: Path, network: str, stages: Stages = data.stages, *, access: bool = True) -> Iterator[Fleet]:
     """The agents have the addresses ``network.N``. A folder that was filled before is used as it is."""
     filled = folder / "filled"
     if not filled.exists():
         _make_certificates(folder)
-    hosts = [f"{network}.{program.hosts + number}" for number in range(4)]
+
+    def host(number: int) -> str:
+        return f"{network}.{program.hosts + number}"
+
+    def start(number: int) -> AbstractContextManager[Agent]:
+        file = folder / f"{number}.json"
+        file.write_text(json.dumps(_settings(folder, number, [host(each) for each in range(3)], access)))
+        return running_consul(f"-config-file={file}", node=f"agent-{number}", host=host(number), ports=PORTS,
+                              token=data.MANAGEMENT if access else "", ready=None, program=program.command)  # fmt: skip
+
     with ExitStack() as stack:
-        agents = []
-        for number, host in enumerate(hosts):
-            file = folder / f"{number}.json"
-            file.write_text(json.dumps(_settings(folder, number, hosts[:3])))
-            start = running_consul(f"-config-file={file}", node=f"agent-{number}", host=host, ports=PORTS, token=data.MANAGEMENT,
-                                   ready=None, program=program.command)  # fmt: skip
-            agents.append(stack.enter_context(start))
+        agents = [stack.enter_context(start(number)) for number in range(4)]
         for agent in agents:
             eventually(lambda agent=agent: _is_ready(agent), START_S, f"{program.name} at {agent.host} serves")  # type: ignore[misc]
         tls = ssl.create_default_context(cafile=folder / "consul-agent-ca.pem")
         tls.check_hostname = False
-        fleet = Fleet(program.name, agents, tls)
+        fleet = Fleet(program, agents, tls, access, start)
         if not filled.exists():
             for name, requests in stages():
-                print(f"{program.name}: storing {name}", flush=True)
-                uvloop.run(send_all(fleet.door(of_leader=name != "checks"), requests, 16))
+                if access or name not in data.ACCESS_STAGES:
+                    began = time.monotonic()
+                    uvloop.run(asyncio.wait_for(send_all(fleet.door(of_leader=name != "checks"), requests, 16), STAGE_S))
+                    print(f"{program.name}: stored {name} in {time.monotonic() - began:.0f} s", flush=True)
             filled.touch()
         queries = data.QUERIES if stages is data.stages else 0
         eventually(lambda: all(len(agent.get("/v1/query?stale")) == queries for agent in agents), START_S, "all have the last data")
@@ -85,7 +106,10 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
 
 
 def _is_ready(agent: Agent) -> bool:
-    return bool(agent.get("/v1/acl/token/self")) and len(agent.get("/v1/status/peers")) == 3 and bool(agent.get("/v1/health/node/agent-3"))
+    if agent.process.poll() is not None:
+        raise RuntimeError(f"the agent at {agent.host} has ended; is the address in use?")
+    knows_token = not agent.token or bool(agent.get("/v1/acl/token/self"))
+    return knows_token and len(agent.get("/v1/status/peers")) == 3 and bool(agent.get("/v1/health/node/agent-3"))
 
 
 def _make_certificates(folder: Path) -> None:
@@ -95,9 +119,10 @@ def _make_certificates(folder: Path) -> None:
         subprocess.run([sys.executable, "-m", "rostra", "tls", *words.split()], cwd=folder, check=True, capture_output=True)
 
 
-def _settings(folder: Path, number: int, servers: list[str]) -> dict[str, object]:
+def _settings(folder: Path, number: int, servers: list[str], access: bool) -> dict[str, object]:
     """In the spelling that Consul 1.8 knows too."""
     kind = "server" if number < 3 else "client"
+    acl = {"enabled": True, "default_policy": "deny", "tokens": dict.fromkeys(("master", "agent", "default"), data.MANAGEMENT)}
     return {
         **({"server": True, "bootstrap_expect": 3} if number < 3 else {}),
         "data_dir": str(folder / str(number)),
@@ -113,5 +138,5 @@ def _settings(folder: Path, number: int, servers: list[str]) -> dict[str, object
         "verify_server_hostname": True,
         "ports": {"https": HTTPS},
         "limits": {"http_max_conns_per_client": 12_000},
-        "acl": {"enabled": True, "default_policy": "deny", "tokens": dict.fromkeys(("master", "agent", "default"), data.MANAGEMENT)},
+        **({"acl": acl} if access else {}),
     }

@@ -15,12 +15,14 @@ from typing import Any, Final
 from fleet_load import Http
 
 NODES: Final = 1000
-SERVICES: Final = 3000
-KEYS: Final = 100_000
-TOKENS: Final = 5000
+SERVICES = 3000
+SERVICE_SETS: Final = 3
+"""So many times ``SERVICES`` are stored. Only cold rows ask for those after the first set."""
+KEYS = 100_000
+TOKENS = 5000
 TEAMS: Final = 100
 """Each has a policy, and a thousand keys in a hundred folders."""
-QUERIES: Final = 200
+QUERIES = 200
 TTL_CHECKS: Final = 50
 LARGE: Final = {"wide": 300, "changing": 500}
 """Further services, and their numbers of instances."""
@@ -33,12 +35,17 @@ _SIZES: Final = [size for size, count in VALUE_BYTES.items() for _ in range(coun
 random.Random(1).shuffle(_SIZES)
 
 
+def shrink() -> None:
+    """Reduces the data to about a tenth, for a trial of the benchmark itself."""
+    global SERVICES, KEYS, TOKENS, QUERIES
+    SERVICES, KEYS, TOKENS, QUERIES = 300, 10_000, 200, 20
+
+
 def http(method: str, target: str, body: Any = b"", *expected: bytes, token: str = MANAGEMENT, headers: str = "") -> Http:
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
     length = "" if method == "GET" else f"Content-Length: {len(data)}\r\n"
-    return Http(
-        f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {token}\r\n{headers}{length}\r\n".encode() + data, expected
-    )
+    secret = f"X-Consul-Token: {token}\r\n" if token else ""
+    return Http(f"{method} {target} HTTP/1.1\r\nHost: localhost\r\n{secret}{headers}{length}\r\n".encode() + data, expected)
 
 
 @cache
@@ -94,11 +101,14 @@ def set_key(number: int, version: int = 0) -> dict[str, Any]:
     return {"KV": {"Verb": "set", "Key": key(number), "Value": base64.b64encode(value(number, version)).decode()}}
 
 
+ACCESS_STAGES: Final = ("policies", "tokens")
+
+
 def stages() -> Iterator[tuple[str, Iterator[Http]]]:
     """The requests of a stage may be sent in any order."""
     nodes = ({"Node": f"node-{node}", "Address": address(node), "Meta": {"rack": f"r{node % 40}"}} for node in range(NODES))
     yield "nodes", _transactions({"Node": {"Verb": "set", "Node": node}} for node in nodes)
-    placed = [(service(number), node) for number in range(SERVICES) for node in nodes_of(number)]
+    placed = [(service(number), node) for number in range(SERVICE_SETS * SERVICES) for node in nodes_of(number)]
     placed += [(name, node) for name, count in LARGE.items() for node in range(count)]
     yield "instances", _transactions(operation for name, node in placed for operation in instance(name, node))
     yield "keys", _transactions(map(set_key, range(KEYS)))

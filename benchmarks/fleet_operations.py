@@ -6,12 +6,12 @@ import base64
 import bisect
 import itertools
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import fleet_data as data
-from fleet_data import KEYS, NODES, QUERIES, SERVICES, TEAMS, TOKENS, TTL_CHECKS
+from fleet_data import NODES, TEAMS, TTL_CHECKS
 from fleet_load import Dns, Http, Request
 
 AGENTS: Final = ("Go-http-client/1.1", "python-requests/2.32.3", "okhttp/4.12.0", "curl/8.5.0")
@@ -22,15 +22,29 @@ def _zipf_sums(count: int) -> list[float]:
     return list(itertools.accumulate(1 / rank for rank in range(1, count + 1)))
 
 
-class Traffic:
-    """Draws requests. Names and tokens follow Zipf's law, or with ``uniform`` are all equally likely. Each has its own trace header.
-    ``sessions`` exist in the cluster."""
+class Names(NamedTuple):
+    """The numbers of the services, keys and folders that the next requests ask for. A folder has the number of its first key."""
 
-    def __init__(self, seed: int, sessions: Sequence[str], *, uniform: bool = False) -> None:
+    services: Iterator[int]
+    keys: Iterator[int]
+    folders: Iterator[int]
+
+
+class Traffic:
+    """Draws requests, each with its own trace header. ``sessions`` exist in the cluster.
+
+    Tokens, and names unless ``names`` gives them, follow Zipf's law. With ``uniform``, all are equally likely.
+    """
+
+    def __init__(
+        self, seed: int, sessions: Sequence[str], *, uniform: bool = False, tokens: bool = True, names: Names | None = None
+    ) -> None:
         self.rng = random.Random(seed)
         self._sessions = sessions
         self._uniform = uniform
+        self._tokens = tokens
         self._version = itertools.count(seed * 1_000_000 + 1)
+        self.names = names or self.drawn_names(data.SERVICES, data.KEYS, data.KEYS // 10)
 
     def draw(self, count: int) -> int:
         if self._uniform:
@@ -38,20 +52,24 @@ class Traffic:
         sums = _zipf_sums(count)
         return bisect.bisect(sums, self.rng.random() * sums[-1])
 
+    def drawn_names(self, services: int, keys: int, folders: int) -> Names:
+        """Endless draws among the first so many of each kind."""
+        return Names(*(map(self.draw, itertools.repeat(count)) for count in (services, keys, folders)))
+
     def http(self, method: str, target: str, body: Any = b"", *expected: bytes, team: int | None = None, token: int | None = None) -> Http:
         """With the number of a token, or with any token of ``team``."""
         if token is None:
-            token = self.draw(TOKENS) if team is None else self.draw(TOKENS // TEAMS) * TEAMS + team
+            token = self.draw(data.TOKENS) if team is None else self.draw(data.TOKENS // TEAMS) * TEAMS + team
         trace = f"00-{self.rng.getrandbits(128):032x}-{self.rng.getrandbits(64):016x}-01"
         headers = f"User-Agent: {self.rng.choice(AGENTS)}\r\ntraceparent: {trace}\r\n"
-        return data.http(method, target, body, *expected, token=data.token(token), headers=headers)
+        return data.http(method, target, body, *expected, token=data.token(token) if self._tokens else "", headers=headers)
 
     def dns(self, number: int | None = None) -> Dns:
-        number = self.draw(SERVICES) if number is None else number
+        number = next(self.names.services) if number is None else number
         return Dns(f"{data.service(number)}.service.consul", data.addresses_of(number))
 
     def health(self, number: int | None = None, query: str = "", token: int | None = None) -> Http:
-        number = self.draw(SERVICES) if number is None else number
+        number = next(self.names.services) if number is None else number
         nodes = data.nodes_of(number)
         expected = (f'"Service":"{data.service(number)}"', f'"node-{nodes[0]}"', f'"node-{nodes[-1]}"')
         return self.http("GET", f"/v1/health/service/{data.service(number)}{query}", b"", *map(str.encode, expected), token=token)
@@ -66,45 +84,42 @@ class Traffic:
 
     def change_instance(self, name: str = "") -> Http:
         """Its check changes between passing and warning, so it stays in all answers."""
-        number = self.draw(SERVICES)
+        number = next(self.names.services)
         node = self.rng.randrange(data.LARGE[name]) if name else self.rng.choice(data.nodes_of(number))
         check = data.check(name or data.service(number), node, self.rng.choice(("passing", "warning")))["Check"]["Check"]
         body = {"Node": f"node-{node}", "SkipNodeUpdate": True, "Check": check | {"Output": str(next(self._version))}}
-        return data.http("PUT", "/v1/catalog/register", body, b"true")
+        return data.http("PUT", "/v1/catalog/register", body, b"true", token=data.MANAGEMENT if self._tokens else "")
 
     def read_key(self, number: int | None = None, query: str = "", token: int | None = None) -> Http:
-        number = self.draw(KEYS) if number is None else number
+        number = next(self.names.keys) if number is None else number
         name = data.key(number)
         begins = b'"Value":"' + base64.b64encode(name.encode())
         return self.http("GET", f"/v1/kv/{name}{query}", b"", begins, team=number % TEAMS, token=token)
 
-    def read_key_with_one_of(self, tokens: int) -> Http:
-        token = self.rng.randrange(tokens)
-        return self.read_key(token % TEAMS, token=token)
-
     def list_folder(self) -> Http:
         """Ten keys."""
-        number = self.draw(KEYS // 10)
+        number = next(self.names.folders)
         name = data.key(number)
         return self.http("GET", f"/v1/kv/{name.rpartition('/')[0]}/?recurse", b"", name.encode(), team=number % TEAMS)
 
     def list_team(self, query: str) -> Http:
         """A thousand keys."""
         team = self.draw(TEAMS)
-        return self.http("GET", f"/v1/kv/team-{team:02}/?{query}", b"", data.key(KEYS - TEAMS + team).encode(), team=team)
+        return self.http("GET", f"/v1/kv/team-{team:02}/?{query}", b"", data.key(data.KEYS - TEAMS + team).encode(), team=team)
 
     def write_key(self) -> Http:
-        number = self.draw(KEYS)
+        number = next(self.names.keys)
         return self.http("PUT", f"/v1/kv/{data.key(number)}", data.value(number, next(self._version)), b"true", team=number % TEAMS)
 
     def read_in_transaction(self) -> Http:
-        number = self.draw(KEYS)
+        number = next(self.names.keys)
         name = data.key(number)
         return self.http("PUT", "/v1/txn", [{"KV": {"Verb": "get", "Key": name}}], base64.b64encode(name.encode()), team=number % TEAMS)
 
     def write_in_transaction(self, count: int = 1) -> Http:
-        team = self.draw(TEAMS)
-        numbers = [self.draw(KEYS // TEAMS) * TEAMS + team for _ in range(count)]
+        first = next(self.names.keys)
+        team = first % TEAMS
+        numbers = [first, *(self.draw(data.KEYS // TEAMS) * TEAMS + team for _ in range(count - 1))]
         operations = [data.set_key(number, next(self._version)) for number in numbers]
         return self.http("PUT", "/v1/txn", operations, data.key(numbers[-1]).encode(), team=team)
 
@@ -120,8 +135,8 @@ class Traffic:
         return self.http("PUT", f"/v1/agent/check/pass/service:local-{self.rng.randrange(TTL_CHECKS)}")
 
     def query(self) -> Http:
-        number = self.draw(QUERIES)
-        node = data.nodes_of(SERVICES - 3 - 3 * number)[0]
+        number = self.draw(data.QUERIES)
+        node = data.nodes_of(data.SERVICES - 3 - 3 * number)[0]
         return self.http("GET", f"/v1/query/query-{number}/execute", b"", b'"node-%d"' % node)
 
     def status(self) -> Http:
@@ -149,3 +164,26 @@ WATCHERS: Final = 200
 """Blocking queries during the mix: this many of services, and as many of keys. The writes of the mix wake them."""
 _KINDS: Final = list(MIX)
 _SUMS: Final = list(itertools.accumulate(MIX.values()))
+
+
+def watched() -> tuple[list[int], list[int]]:
+    """The services and the keys of the blocking queries. Popular ones have several."""
+    names = Traffic(1, ()).names
+    return list(itertools.islice(names.services, WATCHERS)), list(itertools.islice(names.keys, WATCHERS))
+
+
+def unasked_names() -> Names:
+    """Each name once, in a fixed order, for the cold rows of one cluster.
+
+    The services are those after the first set. No key is in one of the folders, is watched, or was read to introduce a token.
+    """
+    folders, taken = data.KEYS // 10, {*range(TEAMS), *watched()[1]}
+    listed = set(range(folders // 2, folders)) - {key % folders for key in taken}
+    kinds = (
+        list(range(data.SERVICES, data.SERVICE_SETS * data.SERVICES)),
+        [key for key in range(data.KEYS) if key % folders < folders // 2 and key not in taken],
+        sorted(listed),
+    )
+    for numbers in kinds:
+        random.Random(1).shuffle(numbers)
+    return Names(*map(iter, kinds))

@@ -1,4 +1,4 @@
-"""Agents to ask over HTTP, of rostra or of Consul: one for development, or three servers with a client agent.
+"""Agents to ask over HTTP, of rostra or of Consul.
 
 Both programs take the same flags, so one list starts either. Each agent has a loopback address of its own and ports found free.
 """
@@ -11,10 +11,8 @@ import json
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -27,7 +25,7 @@ from tests.support.waiting import eventually
 
 START_LIMIT_S = 60.0
 LOADERS = 8
-"""Connections that fill a catalog."""
+"""Connections that store data."""
 
 
 @dataclass(frozen=True)
@@ -97,40 +95,6 @@ def dev_agent(program: Program) -> Iterator[Agent]:
 NO_CONNECTION_LIMIT = "limits { http_max_conns_per_client = 12000 }"
 
 
-@dataclass(frozen=True)
-class Cluster:
-    """Three servers and a client agent."""
-
-    leader: Agent
-    followers: Sequence[Agent]
-    client: Agent
-
-
-@contextmanager
-def cluster(program: Program, more: Sequence[str] = ()) -> Iterator[Cluster]:
-    """Durable, on this machine's temporary folder; ``more`` are further flags of every agent."""
-    with ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        common = ["-log-level", "err", "-hcl", NO_CONNECTION_LIMIT + " performance { raft_multiplier = 1 }", *more]
-        agents: list[Agent] = []
-        for number in range(4):
-            join = [word for other in agents for word in ("-retry-join", f"{other.host}:{other.ports.serf_lan}")]
-            role = ["-server", "-bootstrap-expect", "3"] if number < 3 else []
-            flags = [*role, "-data-dir", str(folder / str(number)), "-retry-interval", "1s", *join, *common]
-            agents.append(stack.enter_context(started(program, number, flags)))
-        for agent in agents:
-            wait_until_ready(agent)
-        leading = agents[0].get("/v1/status/leader")
-        leader = next(agent for agent in agents if leading == f"{agent.host}:{agent.ports.server}")
-        wait_for_members(agents[3])
-        yield Cluster(leader, [agent for agent in agents[:3] if agent is not leader], agents[3])
-
-
-def wait_for_members(agent: Agent) -> None:
-    """Until all four are in the catalog and pass."""
-    eventually(lambda: len(agent.get("/v1/health/state/passing")) >= 4, START_LIMIT_S, "the cluster has formed")
-
-
 def put(connection: http.client.HTTPConnection, target: str, body: object) -> None:
     """A write; anything but 200 ends the benchmark."""
     connection.request("PUT", target, json.dumps(body))
@@ -138,15 +102,3 @@ def put(connection: http.client.HTTPConnection, target: str, body: object) -> No
     text = answer.read()
     if answer.status != 200:
         raise SystemExit(f"{target}: {answer.status} {text!r}")
-
-
-def fill(agent: Agent, registrations: Sequence[object]) -> None:
-    """Registers all of them in the catalog."""
-
-    def load(part: Sequence[object]) -> None:
-        with contextlib.closing(agent.connect()) as connection:
-            for each in part:
-                put(connection, "/v1/catalog/register", each)
-
-    with ThreadPoolExecutor(LOADERS) as pool:
-        list(pool.map(load, (registrations[number::LOADERS] for number in range(LOADERS))))

@@ -6,38 +6,50 @@ import os
 import platform
 import re
 import subprocess
+import sys
+import sysconfig
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import psutil
 
 from rostra.version import VERSION
 
-PEERS: Final[Mapping[str, Sequence[str]]] = {
-    "Consul": ("consul", "version"),
-    "Serf": ("serf", "version"),
-    "etcd": ("etcd", "--version"),
-    "wrk": ("wrk", "-v"),
-    "dnsperf": ("dnsperf", "-h"),
-}
 NUMBER: Final = re.compile(r"\d+\.\d+[\w.+-]*")
 LIMIT_S: Final = 10.0
 NOT_HERE: Final = "not here"
 
 
 def describe(path: str) -> dict[str, str]:
-    """Title to value, in order."""
+    """Title to value, in order. Consul is searched in ``path``."""
     memory = psutil.virtual_memory().total / 2**30
     return {
         "date": time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime()),
         "machine": f"{_processor()}, {psutil.cpu_count()} cores, {memory:.0f} GiB",
-        "system": f"{platform.system()} {platform.release()}, Python {platform.python_version()}",
+        "system": f"{platform.system()} {platform.release()}",
+        "Python": f"{platform.python_version()} ({platform.python_compiler().strip()}), {optimisation() or 'not optimised'}",
         "load before": " ".join(f"{load:.1f}" for load in os.getloadavg()),
         "rostra": f"{VERSION}{_commit()}",
-        **{name: _version(command, path) for name, command in PEERS.items()},
+        "Consul": _version(("consul", "version"), path),
     }
+
+
+def optimisation() -> str:
+    """How this Python was optimised. Empty if it was built without profile-guided optimisation."""
+    is_debians = "deb_system" in sysconfig.get_scheme_names() and sys.base_prefix == "/usr"
+    return optimisation_of(sysconfig.get_config_vars(), is_debians=is_debians)
+
+
+def optimisation_of(variables: Mapping[str, Any], *, is_debians: bool) -> str:
+    """On Debian and Ubuntu, ``variables`` describe the shared library. Their program is a second build, which is optimised."""
+    flags = " ".join(str(variables.get(name) or "") for name in ("CONFIG_ARGS", "PY_CORE_CFLAGS")).replace("'", " ").split()
+    if variables.get("Py_DEBUG"):
+        return ""
+    if any(re.fullmatch(r"--enable-optimizations(=yes)?|-fprofile-(instr-)?use(=.*)?", flag) for flag in flags):
+        return "with profile-guided optimisation"
+    return "Debian's build, with profile-guided optimisation" if is_debians else ""
 
 
 def _processor() -> str:

@@ -1,246 +1,142 @@
-"""The report: what was found, as Markdown with plots beside it, as one page of HTML, and as the short table of README.md."""
+"""The samples of a run, and the pages that are made from them: all rows with plots, and the five rows of README.md."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
-from html import escape
+from pathlib import Path
 from typing import Final
 
-import plots as drawn
+import msgspec
+import plots
 from rows import Row
-from topics import CAUSES, Topic
+from targets import GUARDED, OPEN, TARGETS
 
-STYLE: Final = """
-body { font: 15px/1.5 system-ui, sans-serif; margin: 2em auto; max-width: 1000px; padding: 0 1em; color: #111827 }
-table { border-collapse: collapse; font-size: 13px }
-td, th { border-bottom: 1px solid #e5e7eb; padding: .25em .9em .25em 0; text-align: left }
-td.number { text-align: right } .no { color: #b91c1c; font-weight: bold } .yes { color: #15803d } svg { max-width: 100%; height: auto }
-"""
-TITLE: Final = "rostra beside its peers"
-BOLD: Final = "Ratios in bold are worse than the peer's figure.\n"
-CODE: Final = re.compile("`([^`]+)`")
-HEADS: Final = ("", "rostra", "peer", "ratio", "wanted", "reached", "samples")
-BESIDE: Final = (": p99", ": processor")
-"""Rows whose names end like this are columns of their main row in Markdown."""
+FOLDER: Final = "docs/benchmarks/"
+SAMPLES: Final = f"{FOLDER}fleet.json"
+PLOTS: Final = {OPEN: "open.svg", GUARDED: "guarded.svg"}
+MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
+MISSING: Final = "not measured"
+TITLES: Final = {
+    "the mix, warm": "processor time for a request, in a mix of DNS, health, keys and watches",
+    "DNS of 3,000 services, cold": "time for 1,000 DNS questions, for names that were never asked before",
+    "DNS of 3,000 services, warm": "time for 1,000 DNS questions, for names that were asked before",
+    "client agent: memory": "memory of a client agent",
+    "a lone write": "processor time for a write that comes alone",
+    "a lone read": "processor time for a read that comes alone",
+    "client agent: processor time at rest": "processor time of a client agent at rest",
+    "client agent: processor time until its first answer": "processor time to start a client agent",
+    "the command `members`": "time for the command `members`",
+    "the command `kv get`": "time for the command `kv get`",
+    "keys, cold": "time for 1,000 first reads of keys",
+    "keys, warm": "time for 1,000 repeated reads of keys",
+    "lists, cold": "time for 1,000 first lists of ten keys",
+    "lists, warm": "time for 1,000 repeated lists of ten keys",
+    "keys on new connections, cold": "time for 1,000 first reads of keys, each on a new connection",
+    "keys on new connections, warm": "time for 1,000 repeated reads of keys, each on a new connection",
+    "puts, cold": "time for 1,000 writes of different keys",
+    "puts, warm": "time for 1,000 writes of keys in use",
+    "status": "time for 1,000 questions for the leader's address",
+    "DNS of a popular service": "time for 1,000 DNS questions for one service",
+    "health of 500 changing instances": "time for 1,000 health reads of 500 changing instances",
+}
+"""What README.md calls each row that has a target. It shows the first four, or the fifth in place of one that is the worst."""
 
 
-@dataclass(frozen=True)
-class Result:
-    """One topic: its rows, and why some may be missing."""
-
-    topic: Topic
-    rows: Sequence[Row]
-    problems: Sequence[str]
-    took_s: float
-
-
-@dataclass(frozen=True)
-class Report:
-    """All of a run. ``about`` is the machine and the versions. ``note`` says what has changed since."""
+class Report(msgspec.Struct):
+    """All of a run. ``about`` is the machine and the versions. ``rows`` are by setting. ``problems`` say why rows are missing."""
 
     about: dict[str, str]
-    quick: bool
-    took_s: float
-    results: Sequence[Result]
-    note: str = ""
+    rows: dict[str, list[Row]] = msgspec.field(default_factory=lambda: {setting: [] for setting in TARGETS})
+    problems: dict[str, str] = msgspec.field(default_factory=dict)
+
+    def find(self, setting: str, name: str) -> Row | None:
+        """None also if the row has no ratio."""
+        return next((row for row in self.rows[setting] if row.name == name and row.ratio), None)
+
+    def add(self, setting: str, row: Row) -> None:
+        """Replaces an earlier row of that name in its place."""
+        self.rows[setting] = list({each.name: each for each in (*self.rows[setting], row)}.values())
+        self.problems.pop(f"{row.name}, {setting}", None)
+
+    def targets(self) -> list[tuple[str, str, Row | None]]:
+        """The setting, the name and the row of each target."""
+        return [(setting, name, self.find(setting, name)) for setting, names in TARGETS.items() for name in names]
+
+
+def read(root: Path) -> Report:
+    return msgspec.json.decode((root / SAMPLES).read_bytes(), type=Report)
+
+
+def files(report: Report, root: Path) -> dict[str, str]:
+    """Returns the text of each published file by its path. Text outside of the markers is taken from the pages in ``root``."""
+    made = {SAMPLES: re.sub(r'(?=\{"name":)', "\n", msgspec.json.encode(report).decode()) + "\n"}
+    made |= {FOLDER + name: plots.ratios(setting.capitalize(), report.rows[setting]) for setting, name in PLOTS.items()}
+    for name, text in (("README.md", headlines(report)), (f"{FOLDER}README.md", results(report))):
+        before = (root / name).read_text()
+        if not (found := MARKED.search(before)):
+            raise SystemExit(f"{name} has no markers for the figures")
+        made[name] = f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
+    return made
 
 
 def summary(report: Report) -> str:
-    """In a sentence."""
-    asked = [row for result in report.results for row in result.rows if row.is_reached is not None]
-    reached = sum(row.is_reached is True for row in asked)
-    is_incomplete = any(result.problems for result in report.results)
-    return f"{reached} of {len(asked)} figures are as wanted" + (", and some could not be measured" if is_incomplete else "")
+    rows = [row for _, _, row in report.targets()]
+    missing = sum(row is None for row in rows)
+    reached = sum(row is not None and row.is_reached is True for row in rows)
+    return f"{reached} of {len(rows)} targets are reached" + (f", and {missing} were {MISSING}." if missing else ".")
 
 
-def plots(report: Report) -> dict[str, str]:
-    """File name to SVG."""
-    made = {f"{result.topic.key}.svg": _plot(result) for result in report.results}
-    return {name: svg for name, svg in made.items() if svg}
-
-
-def markdown(report: Report) -> str:
-    """The results, without a title and without the samples."""
-    parts = [
-        _introduction(report),
-        f"The columns p99 and processor show the latency and the processor time of a request, each with its ratio. {BOLD}",
-        _table(("", ""), [[what, value] for what, value in report.about.items()]),
-    ]
-    parts += ["## What falls short\n", "\n".join(f"- {line}" for line in shortcomings(report)) or "Nothing that was asked for.", ""]
-    made = plots(report)
-    for result in report.results:
-        if not (result.rows or result.problems):
-            continue
-        parts.append(f"## {result.topic.title}\n")
-        if f"{result.topic.key}.svg" in made:
-            parts.append(f"![{result.topic.title}]({result.topic.key}.svg)\n")
-        parts += [f"Some rows are missing, because a run failed (`{problem}`).\n" for problem in result.problems]
-        parts.append(_results(result.rows))
-    return "\n".join(parts).rstrip() + "\n"
-
-
-def brief(report: Report) -> str:
-    """The plots, with the tables folded away. The text of the page says why a run failed."""
-    parts = [_introduction(report).rstrip() + f" Machine: {report.about['machine']}. Peer: Consul {report.about['Consul']}.\n", BOLD]
-    for result in report.results:
-        if result.problems:
-            parts.append(f"{result.topic.title}: some rows are missing, because a run failed.\n")
-        if _plot(result):
-            parts.append(f"![{result.topic.title}]({result.topic.key}.svg)\n")
-            parts.append(f"<details><summary>{result.topic.title}, as a table</summary>\n\n{_results(result.rows)}\n</details>\n")
-        else:
-            parts.append(f"## {result.topic.title}\n\n{_results(result.rows)}")
+def results(report: Report) -> str:
+    """All rows. One that has a target is listed even if it was not measured."""
+    parts = [summary(report) + "\n", _table(("", ""), list(report.about.items()))]
+    parts += [f"A run failed: {what}.\n" for what in report.problems]
+    for setting, rows in report.rows.items():
+        lines = [_cells(row) for row in rows if row.ratio]
+        lines += [[name, MISSING, "", "", "", ""] for name in TARGETS[setting] if report.find(setting, name) is None]
+        parts += [f"## {setting.capitalize()}\n", f"![Ratios {setting}]({PLOTS[setting]})\n"]
+        parts.append(_table(("", "rostra", "Consul", "rostra ÷ Consul", "target", "reached"), lines))
     return "\n".join(parts)
 
 
-def _results(rows: Sequence[Row]) -> str:
-    by_name = {row.name: row for row in rows}
-    lines = [
-        [*_cells(row)[:3], _ratio(row), *(_beside(by_name.get(row.name + end)) for end in BESIDE), _asked(row)]
-        for row in rows
-        if not any(row.name.endswith(end) and row.name.removesuffix(end) in by_name for end in BESIDE)
-    ]
-    heads = (*HEADS[:4], "p99", "processor", "wanted")
-    used = [number for number in range(len(heads)) if number == 0 or any(line[number] for line in lines)]
-    return _table([heads[number] for number in used], [[line[number] for number in used] for line in lines])
-
-
-def _ratio(row: Row) -> str:
-    if row.ratio is None:
-        return ""
-    ratio = round(row.ratio, 2)
-    return f"**{ratio:.2f}**" if (ratio < 1 if row.more_is_better else ratio > 1) else f"{ratio:.2f}"
-
-
-def _beside(row: Row | None) -> str:
-    if row is None:
-        return ""
-    value = f"{_number(row.value)} {row.unit.removesuffix(' a request')}"
-    return value if row.ratio is None else f"{value} ({_ratio(row)})"
-
-
-def html(report: Report) -> str:
-    """Without anything from elsewhere."""
-    parts = [f'<!doctype html><html lang="en"><meta charset="utf-8"><title>{TITLE}</title><style>{STYLE}</style>']
-    parts += [f"<h1>{TITLE}</h1>", f"<p>{CODE.sub(_code, escape(_introduction(report)))}</p>"]
-    parts.append(_html_table([], [[what, value] for what, value in report.about.items()]))
-    falls = "".join(f"<li>{escape(line)}</li>" for line in shortcomings(report))
-    parts.append(f"<h2>What falls short</h2>{f'<ul>{falls}</ul>' if falls else '<p>Nothing that was asked for.</p>'}")
-    made = plots(report)
-    for result in report.results:
-        if not (result.rows or result.problems):
-            continue
-        parts.append(f"<h2>{escape(result.topic.title)}</h2>{made.get(f'{result.topic.key}.svg', '')}")
-        parts += [f'<p class="no">Some rows are missing, because a run failed ({escape(problem)}).</p>' for problem in result.problems]
-        parts.append(_html_table(HEADS, [_cells(row) for row in result.rows]))
-    return "\n".join(parts) + "\n</html>\n"
-
-
-def headlines(report: Report, folder: str) -> str:
-    """The table of README.md, in which a ratio above 1 is always better. The whole report is in ``folder``."""
-    lines = [[title, *_cells(row)[1:3], f"{drawn.advantage(row):.2f}" if row.ratio else ""] for title, row in _headline_rows(report)]
-    table = _table(("", "rostra", "peer", "ratio: above 1, rostra is better"), lines)
-    where = f"Measured with rostra {report.about['rostra']} on {report.about['machine']} ([all figures]({folder}README.md))."
-    return f"{table}\n{where} {report.note}".rstrip() + "\n" if folder else table
-
-
-def _code(found: re.Match[str]) -> str:
-    return f"<code>{found[1]}</code>"
-
-
-def shortcomings(report: Report) -> list[str]:
-    """A plain sentence on each figure that is not as wanted."""
-    return [
-        f"{result.topic.title}, {row.name}: {_short(row)}" for result in report.results for row in result.rows if row.is_reached is False
-    ]
-
-
-def _short(row: Row) -> str:
-    said = []
-    if row.wanted is not None and row.ratio is not None:
-        said.append(f"{row.ratio:.2f} of {row.peer}'s, wanted {'at least' if row.more_is_better else 'at most'} {row.wanted:.2f}")
-    if row.limit is not None:
-        said.append(f"{_number(row.value)} {row.unit}, wanted {_asked(row, row.limit)}")
-    cause = next((why for pattern, why in CAUSES.items() if re.search(pattern, row.name)), "")
-    return "; ".join(said) + (f". {cause[0].upper()}{cause[1:]}." if cause else ".")
-
-
-def _introduction(report: Report) -> str:
-    kind = "in brief (fewer and shorter samples)" if report.quick else "at length"
-    return (
-        f"{summary(report)}. They were taken {kind} in {report.took_s / 60:.0f} minutes by `python benchmarks/report.py`."
-        " Figures are medians; a ratio is the median of interleaved pairs, rostra's figure to the peer's."
-        f" Measured with rostra {report.about['rostra']}. {report.note}"
-    ).rstrip() + "\n"
-
-
-def _plot(result: Result) -> str:
-    points = [row for row in result.rows if row.at is not None]
-    if points:
-        return str(drawn.curves(points))
-    bars = [row for row in result.rows if row.ratio]
-    return str(drawn.ratios(result.topic.title, bars)) if len(bars) > 1 else ""
-
-
-def _headline_rows(report: Report) -> list[tuple[str, Row]]:
-    """What README.md calls each row, and the row. After the chosen rows of a topic comes its worst."""
-    found = []
-    for result in report.results:
-        by_name: dict[str, Row] = {}
-        for row in result.rows:
-            by_name.setdefault(row.name, row)
-        found += [(title, by_name[name]) for name, title in result.topic.headlines.items() if name in by_name]
-        if result.topic.headlines and (compared := [row for row in result.rows if row.ratio]):
-            worst = min(compared, key=drawn.advantage)
-            found.append((f"the row that rostra loses most: {worst.name}", worst))
-    return found
-
-
 def _cells(row: Row) -> list[str]:
-    name = row.name if row.at is None else f"{row.name}, {row.at:,.0f}"
-    peer = "" if row.peer_value is None else f"{_number(row.peer_value)} ({row.peer})"
-    ratio = "" if row.ratio is None else f"{row.ratio:.2f}"
-    samples = " ".join(map(_number, row.ours[:9])) + (" …" if len(row.ours) > 9 else "")
-    beside = " ".join(map(_number, row.peers[:9])) + (" …" if len(row.peers) > 9 else "")
-    return [
-        name,
-        f"{_number(row.value)} {row.unit}".strip(),
-        peer,
-        ratio,
-        _asked(row),
-        _verdict(row),
-        f"{samples} / {beside}" if beside else samples,
-    ]
+    assert row.peer_value
+    *figures, ratio = _compared(row.value, row.peer_value, row.unit)
+    target = "" if row.wanted is None else f"{'≥' if row.more_is_better else '≤'} {row.wanted:g}"
+    verdict = {True: "yes", False: "no", None: ""}[row.is_reached]
+    return [row.name, *figures, f"**{ratio}**" if plots.advantage(row) < 1 else ratio, target, verdict]
 
 
-def _asked(row: Row, limit: float | None = None) -> str:
-    sign = "≥" if row.more_is_better else "≤"
-    said = [f"{sign} {row.wanted:.3g} times"] if row.wanted is not None and limit is None else []
-    return ", ".join(said + ([f"{sign} {_number(row.limit)} {row.unit}".strip()] if row.limit is not None else []))
+def headlines(report: Report) -> str:
+    """The table of README.md. Every row is a cost, so less is always better. The last is the worst of all rows that have a target."""
+    measured = [(plots.advantage(row), setting, name) for setting, name, row in report.targets() if row]
+    worst = min(measured)[1:] if measured else None
+    lines = [[TITLES[name], *_as_cost(report.find(OPEN, name))] for name in TITLES if (OPEN, name) != worst][:4]
+    if worst:
+        setting, name = worst
+        title = TITLES[name] if setting == OPEN else f"{TITLES[name]}, {setting}"
+        lines.append([f"where rostra loses most: {title}", *_as_cost(report.find(setting, name))])
+    about = report.about
+    where = f"rostra {about['rostra']} on {about['machine']}; Python {about['Python']}. " if about else ""
+    table = _table(("less is better", "rostra", "Consul", "rostra ÷ Consul"), lines)
+    return f"{table}\n{where}[All figures]({FOLDER}README.md), also with access control.\n"
 
 
-def _verdict(row: Row) -> str:
-    return {True: "yes", False: "**no**", None: ""}[row.is_reached]
+def _as_cost(row: Row | None) -> list[str]:
+    """A rate becomes the time for 1,000 requests."""
+    if row is None or not row.peer_value:
+        return [MISSING, "", ""]
+    if row.more_is_better:
+        return _compared(1e6 / row.value, 1e6 / row.peer_value, "ms")
+    return _compared(row.value, row.peer_value, row.unit)
 
 
-def _number(value: float) -> str:
-    if abs(value) >= 1000:
-        return f"{value:,.0f}"
-    return f"{value:.1f}" if abs(value) >= 100 else f"{value:.3g}"
+def _compared(ours: float, peers: float, unit: str) -> list[str]:
+    """Both with three digits, and the quotient of what is shown."""
+    ours, peers = float(f"{ours:.3g}"), float(f"{peers:.3g}")
+    ratio = ours / peers
+    return [f"{ours:,g} {unit}", f"{peers:,g} {unit}", f"{ratio:.2f}" if ratio < 10 else f"{ratio:.1f}"]
 
 
 def _table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    lines = [heads, ["---"] * len(heads), *rows]
-    return "".join(f"| {' | '.join(cell.replace('|', '/') for cell in line)} |\n" for line in lines)
-
-
-def _html_table(heads: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    head = f"<tr>{''.join(f'<th>{escape(cell)}</th>' for cell in heads)}</tr>" if heads else ""
-    return f"<table>{head}{''.join(_html_line(row) for row in rows)}</table>"
-
-
-def _html_line(cells: Sequence[str]) -> str:
-    marks = {"yes": '<td class="yes">yes</td>', "**no**": '<td class="no">no</td>'}
-    return f"<tr>{''.join(marks.get(cell, f'<td>{escape(cell)}</td>') for cell in cells)}</tr>"
+    return "".join(f"| {' | '.join(line)} |\n" for line in (heads, ["---"] * len(heads), *rows)) if rows else ""

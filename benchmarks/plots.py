@@ -1,4 +1,4 @@
-"""Plots as plain SVG: ratios on a logarithmic scale, and curves. Readable on a light and a dark page: each has a ground of its own."""
+"""A plot of ratios as plain SVG. It has a ground of its own, so it is readable on a light and a dark page."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ LEFT: Final = 380
 RIGHT: Final = 130
 LINE: Final = 22
 TOP: Final = 46
-GOOD, BAD, PLAIN, PEER, GREY = "#15803d", "#b91c1c", "#2563eb", "#9ca3af", "#6b7280"
-CURVE_WIDTH, CURVE_HEIGHT = 430, 250
+GOOD, BAD, PLAIN, GREY = "#15803d", "#b91c1c", "#2563eb", "#6b7280"
 TICKS: Final = (0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100, 200, 500, 1000)
 
 
@@ -79,48 +78,6 @@ def _bar(row: Row, value: float, y: int, place: Callable[[float], float]) -> lis
         x = place(wanted)
         parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{y + 1}" y2="{y + 20}" stroke="#111827" stroke-width="2"/>')
     return parts
-
-
-def curves(rows: Sequence[Row]) -> str:
-    """A small picture for each name: ours with its range, and what is beside it."""
-    names = list(dict.fromkeys(row.name for row in rows))
-    parts = []
-    for number, name in enumerate(names):
-        x, y = (number % 2) * (CURVE_WIDTH + 20), (number // 2) * (CURVE_HEIGHT + 20)
-        parts.append(f'<g transform="translate({x},{y})">{_curve(name, [row for row in rows if row.name == name])}</g>')
-    height = math.ceil(len(names) / 2) * (CURVE_HEIGHT + 20)
-    return _svg(2 * CURVE_WIDTH + 40, height, parts)
-
-
-def _curve(name: str, rows: Sequence[Row]) -> str:
-    rows = sorted(rows, key=lambda row: row.at or 0)
-    places = [row.at or 0 for row in rows]
-    highest = 1.1 * (max(value for row in rows for value in (*row.ours, *row.peers)) or 1.0)
-    left, right, top, bottom = 60, CURVE_WIDTH - 20, 34, CURVE_HEIGHT - 34
-    first, last = math.log10(min(places)), math.log10(max(places))
-    x_of: Callable[[float], float] = lambda at: left + (right - left) * ((math.log10(at) - first) / (last - first) if last > first else 0.5)  # noqa: E731
-    y_of: Callable[[float], float] = lambda value: bottom - (bottom - top) * value / highest  # noqa: E731
-    unit = f", {rows[0].unit}" if rows[0].unit else ""
-    parts = [
-        _text(left, 18, f"{name}{unit}", weight="bold"),
-        f'<path d="M{left} {top}V{bottom}H{right}" fill="none" stroke="#111827"/>',
-        *(_text(left - 6, y_of(part * highest) + 4, f"{part * highest:.3g}", anchor="end", fill=GREY) for part in (0, 0.5, 1)),
-        *(_text(x_of(at), bottom + 16, f"{at:,.0f}", anchor="middle", fill=GREY) for at in places),
-    ]
-    if any(row.peers for row in rows):
-        parts.append(_line([(x_of(row.at or 0), y_of(row.peer_value or 0)) for row in rows if row.peers], PEER, dash="5 4"))
-        parts.append(_text(right, top + 4, f"- - {rows[0].peer}", anchor="end", fill=GREY))
-    for row in rows:
-        x, worst, best = x_of(row.at or 0), y_of(max(row.ours)), y_of(min(row.ours))
-        parts.append(f'<line x1="{x:.1f}" x2="{x:.1f}" y1="{worst:.1f}" y2="{best:.1f}" stroke="{PLAIN}" stroke-opacity="0.5"/>')
-        parts.append(f'<circle cx="{x:.1f}" cy="{y_of(row.value):.1f}" r="3.5" fill="{PLAIN}"/>')
-    parts.append(_line([(x_of(row.at or 0), y_of(row.value)) for row in rows], PLAIN))
-    return "".join(parts)
-
-
-def _line(points: Sequence[tuple[float, float]], stroke: str, dash: str = "none") -> str:
-    path = " ".join(f"{x:.1f},{y:.1f}" for x, y in points)
-    return f'<polyline points="{path}" fill="none" stroke="{stroke}" stroke-width="2" stroke-dasharray="{dash}"/>'
 
 
 def _text(x: float, y: float, text: str, *, anchor: str = "start", fill: str = "#111827", weight: str = "normal", size: int = 12) -> str:

@@ -1,199 +1,196 @@
-"""Every benchmark by one command, beside the real Consul, Serf and etcd in the same run; one page in HTML and one in Markdown, with plots.
+"""Compares rostra with the Consul on PATH, without and with access control, and writes the pages. It takes about ten minutes.
 
-    python benchmarks/report.py                  # an hour or two
-    python benchmarks/report.py -quick           # fewer and shorter samples: at most 25 minutes
-    python benchmarks/report.py -only dns,keys   # these topics
-    python benchmarks/report.py -consul PATH     # another Consul than the one on PATH
-    python benchmarks/report.py -render          # measures nothing: writes the published pages again from their samples
-
-What each benchmark says goes to standard output as it comes. A topic that fails or takes too long is said to have, and the others go on.
-``-publish`` also stores the samples in docs/benchmarks, and makes the pages there and the table of README.md from them. A page changes
-only if all its topics were run: ``-only fleet,agents`` is enough for the first one.
+It installs this tree into a new environment first, as the README tells a user to. The files are written again after each row, so a run that
+is stopped keeps what it has. A row that fails is named, and the others go on.
 """
 
 from __future__ import annotations
 
 import argparse
+import asyncio
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-from dataclasses import dataclass, field, replace
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+import fleet
+import fleet_agent
+import fleet_data
 import machine
-import msgspec
 import pages
-import rows
-from topics import FLEET, PARTS, TOPICS, Topic
+import uvloop
+from fleet_cluster import running_fleet
+from http_agents import Program, programs
+from rows import Row
+from targets import GUARDED, OPEN, TARGETS
 
-HERE: Final = Path(__file__).parent
-ROOT: Final = HERE.parent
-QUICK_S: Final = 25 * 60.0
-QUICK_EACH_S: Final = 600.0
-"""For one command, so that a slow one leaves time for the others."""
-END_S: Final = 5.0
-PUBLISHED: Final = "docs/benchmarks/"
-SAMPLES: Final = {FLEET: "fleet.json", PARTS: "parts.json"}
-MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
+ROOT: Final = Path(__file__).parents[1]
+ROW_S: Final = 120.0
+"""A row that takes longer has failed."""
+REST_S: Final = 15.0
+SETTINGS: Final = {"off": [OPEN], "on": [GUARDED], "both": [OPEN, GUARDED]}
 
 
-@dataclass
+@dataclass(frozen=True)
 class Run:
-    """What is allowed, and what was found."""
+    """What was asked for, and what was found so far."""
 
-    quick: bool
-    path: str
-    until: float
-    """By the monotonic clock, if it is to be quick."""
-    results: list[pages.Result] = field(default_factory=list)
+    options: argparse.Namespace
+    report: pages.Report
+    began: float
 
-    def take(self, topic: Topic) -> None:
-        """Runs the scripts of one topic and keeps their rows."""
-        began, found, problems = time.monotonic(), [], []
-        for command in topic.quick if self.quick else topic.full:
-            some, problem = self._run(command)
-            found += some
-            if problem:
-                problems.append(f"{command}: {problem}")
-                print(f"!! {command}: {problem}", flush=True)
-        self.results.append(pages.Result(topic, found, problems, time.monotonic() - began))
+    def save(self) -> None:
+        write(self.report, ROOT if self.options.publish else self.options.out)
 
-    def _run(self, command: str) -> tuple[list[rows.Row], str]:
-        """What it found, and what went wrong, if anything."""
-        script, *arguments = command.split()
-        print(f"\n==> {command}", flush=True)
-        with tempfile.TemporaryDirectory() as folder:
-            file = Path(folder) / "rows.json"
-            words = [sys.executable, str(HERE / script), *arguments, "-json", str(file)]
-            process = subprocess.Popen(words, cwd=ROOT, env={**os.environ, "PATH": self.path}, start_new_session=True)
-            try:
-                code = process.wait(self._limit_s())
-                problem = f"exit code {code}" if code else ""
-            except subprocess.TimeoutExpired:
-                problem = "was ended: it took too long"
-            finally:
-                _end(process)
-            found: list[rows.Row] = rows.read(file) if file.exists() else []
-            return found, problem or ("" if found else "no figures")
+    def say(self, text: str) -> None:
+        print(f"{time.monotonic() - self.began:4.0f} s  {text}", flush=True)
 
-    def _limit_s(self) -> float | None:
-        return max(1.0, min(self.until - time.monotonic(), QUICK_EACH_S)) if self.quick else None
-
-
-def _end(process: subprocess.Popen[bytes]) -> None:
-    """Ends what is left of the group that it led: itself, and the agents that it started, which may first stop by themselves."""
-    for number in (signal.SIGINT, signal.SIGKILL):
+    @contextmanager
+    def attempt(self, what: str) -> Iterator[None]:
+        """Notes a failure of the block, and goes on."""
         try:
-            os.killpg(process.pid, number)
-        except ProcessLookupError:
-            return
-        try:
-            process.wait(END_S)
-        except subprocess.TimeoutExpired:
-            continue
+            yield
+        except Exception as error:
+            traceback.print_exc()
+            self.say(f"FAILED: {what}")
+            self.report.problems[what] = type(error).__name__
+            self.save()
+
+    def measure(self, setting: str, chosen: Sequence[Program], folder: Path) -> None:
+        """Starts and fills a fleet of each program, and takes all rows."""
+        with self.attempt(setting), ExitStack() as stack:
+
+            def start(program: Program) -> fleet.Side:
+                running = running_fleet(program, folder / program.name, self.options.network, access=setting == GUARDED)
+                return fleet.Side(stack.enter_context(running))
+
+            self.say(f"{setting}: storing the data")
+            with ThreadPoolExecutor() as pool:
+                sides = list(pool.map(start, chosen))
+            uvloop.run(_prepare(sides))
+            self.report.problems.pop(setting, None)
+            for name, unit, take in self.rows(sides, stack):
+                if re.search(self.options.only, name):
+                    with self.attempt(f"{name}, {setting}"):
+                        self._keep(setting, name, unit, take())
+
+    def rows(self, sides: Sequence[fleet.Side], stack: ExitStack) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
+        """The name, the unit and the measurement of each row, in order."""
+
+        def compare(case: fleet.Case) -> fleet_agent.Samples:
+            return uvloop.run(asyncio.wait_for(fleet.compare(case, sides, self.options.seconds), ROW_S))
+
+        for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())):
+            yield case.name, case.unit, partial(compare, case)
+        fleets = [side.fleet for side in sides]
+        clients = fleet_agent.Clients(fleets, stack, 1.0 if self.options.tiny else REST_S)
+        yield "client agent: processor time at rest", "ms a second", clients.rest_ms
+        yield "client agent: memory", "MB", clients.memory_mb
+        yield "the command `members`", "ms", clients.members_ms
+        yield "the command `kv get`", "ms", clients.kv_get_ms
+        yield "client agent: processor time until its first answer", "ms", partial(fleet_agent.first_answer_ms, fleets)
+
+    def _keep(self, setting: str, name: str, unit: str, samples: fleet_agent.Samples) -> None:
+        ours, peers = ([round(value, 2) for value in own] for own in samples)
+        row = Row(name=name, unit=unit, ours=ours, peers=peers, more_is_better=unit == "requests/s", wanted=TARGETS[setting].get(name))
+        if row.ratio is None:
+            raise ValueError(f"a median is not above zero: {samples}")
+        self.report.add(setting, row)
+        self.save()
+        missed = f"target {row.wanted}" if row.is_reached is False else ""
+        self.say(f"{name:52} {row.value:8.1f} {row.peer_value:8.1f} {unit:11} {row.ratio:6.2f}  {missed}")
 
 
-def choose(names: str) -> list[Topic]:
-    wanted = [name.strip().lower() for name in names.split(",") if name.strip()]
-    unknown = [name for name in wanted if name not in {topic.key for topic in TOPICS}]
-    if unknown:
-        raise SystemExit(f"no topic {', '.join(unknown)}; there are {', '.join(topic.key for topic in TOPICS)}")
-    return [topic for topic in TOPICS if not wanted or topic.key in wanted]
+async def _prepare(sides: Sequence[fleet.Side]) -> None:
+    await asyncio.wait_for(asyncio.gather(*map(fleet.prepare, sides)), ROW_S)
 
 
-def path_with(consul: str, folder: Path) -> str:
-    """PATH on which ``consul`` is that program."""
-    if not consul:
-        return os.environ.get("PATH", os.defpath)
-    if not (program := shutil.which(consul)):
-        raise SystemExit(f"{consul}: no such program")
-    (folder / "consul").symlink_to(Path(program).resolve())
-    return f"{folder}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
+def install(folder: Path) -> Path:
+    """Installs the wheel with its requirements and their bytecode, for this Python, and returns the command.
+
+    An editable install starts more slowly: it searches three folders for each module, and runs the ``.pth`` files of the tools.
+    """
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin/python")]
+    done = subprocess.run([*pip, "install", "--quiet", "--compile", str(ROOT)], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SystemExit(f"{done.stderr}pip could not install rostra. It needs a package index, and must have version 22.3 or later.")
+    return folder / "bin/rostra"
 
 
-def write_samples(report: pages.Report, path: Path) -> None:
-    """Writes JSON with one row on each line. A topic is stored by its key."""
-    stored = msgspec.to_builtins(report)
-    for result in stored["results"]:
-        result["topic"] = result["topic"]["key"]
-    path.write_bytes(re.sub(rb'(?=\{"(name|topic)":)', b"\n", msgspec.json.encode(stored)) + b"\n")
+def write(report: pages.Report, folder: Path) -> None:
+    for name, text in pages.files(report, ROOT).items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        partly = (folder / name).with_suffix(".new")
+        partly.write_text(text)
+        partly.replace(folder / name)
 
 
-def read_samples(path: Path) -> pages.Report:
-    stored = msgspec.json.decode(path.read_bytes())
-    for result in stored["results"]:
-        result["topic"] = msgspec.to_builtins(choose(result["topic"])[0])
-    return msgspec.convert(stored, pages.Report)
+def first_report(options: argparse.Namespace, about: dict[str, str]) -> pages.Report:
+    """An empty report, or the published one if only some rows are measured again. Refuses what must not be published."""
+    if not options.publish:
+        return pages.Report(about)
+    if options.tiny:
+        raise SystemExit("-tiny only tries the benchmark: its figures cannot be published.")
+    if not machine.optimisation():
+        raise SystemExit(
+            f"Not publishing: {sys.executable} was built without profile-guided optimisation, and is slower than the Python that users "
+            "have. Make the environment with the Python of Debian, Ubuntu, conda-forge or uv, or one built with --enable-optimizations."
+        )
+    if not options.only and options.access == "both":
+        return pages.Report(about)
+    report = pages.read(ROOT)
+    if other := [what for what in ("machine", "Python", "rostra", "Consul") if report.about.get(what) != about[what]]:
+        raise SystemExit(f"Not publishing single rows: the published ones differ in {', '.join(other)}. Measure all of them.")
+    return report
 
 
-def published_files() -> dict[str, str]:
-    """Returns the text of each file that is made from the published samples, by its path. Text outside of the markers stays."""
-    fleet, parts = (read_samples(ROOT / PUBLISHED / SAMPLES[page]) for page in (FLEET, PARTS))
-    files = {PUBLISHED + name: svg for report in (fleet, parts) for name, svg in pages.plots(report).items()}
-    marked = {
-        "README.md": pages.headlines(fleet, PUBLISHED),
-        f"{PUBLISHED}{FLEET}.md": pages.brief(fleet),
-        f"{PUBLISHED}{PARTS}.md": pages.markdown(parts),
-    }
-    for name, text in marked.items():
-        before = (ROOT / name).read_text()
-        if not (found := MARKED.search(before)):
-            raise SystemExit(f"{name} has no markers for the figures")
-        files[name] = f"{before[: found.end(1)]}\n{text}\n{before[found.start(2) :]}"
-    return files
-
-
-def publish(report: pages.Report) -> None:
-    """Replaces the pages of which every topic was run."""
-    for page, name in SAMPLES.items():
-        results = [result for result in report.results if result.topic.page == page]
-        if len(results) == sum(topic.page == page for topic in TOPICS):
-            write_samples(replace(report, results=results, took_s=sum(each.took_s for each in results)), ROOT / PUBLISHED / name)
-    _save(ROOT, published_files())
-
-
-def _save(folder: Path, files: dict[str, str]) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    for name, text in files.items():
-        (folder / name).write_text(text)
+def parse(words: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("-publish", action="store_true", help=f"write README.md and {pages.FOLDER}, not copies of them in -out")
+    parser.add_argument("-out", type=Path, default=ROOT / "benchmarks/results", metavar="FOLDER")
+    parser.add_argument("-only", default="", metavar="PATTERN", help="a regular expression for the rows; -publish keeps the others")
+    parser.add_argument("-access", choices=SETTINGS, default="both", help="access control; -publish keeps the rows of the other setting")
+    parser.add_argument("-more", action="store_true", help="also the processor time of further kinds of requests")
+    parser.add_argument("-seconds", type=float, default=1.0, help="of each warm round")
+    parser.add_argument("-tiny", action="store_true", help="a trial with a tenth of the data")
+    parser.add_argument("-network", default="127.31.0", help="the first three bytes of the agents' addresses")
+    parser.add_argument("-render", action="store_true", help="measure nothing: write the published pages again from their samples")
+    return parser.parse_args(words)
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("-quick", action="store_true", help="at most 25 minutes in all")
-    parser.add_argument("-only", default="", metavar="TOPIC,…", help=", ".join(topic.key for topic in TOPICS))
-    parser.add_argument("-consul", default="", metavar="PATH", help="the Consul to compare with (default: the one on PATH)")
-    parser.add_argument("-out", type=Path, default=HERE / "results", metavar="FOLDER", help="for report.html and report.md")
-    parser.add_argument("-publish", action="store_true", help="also into README.md and docs/benchmarks/")
-    parser.add_argument("-render", action="store_true", help=f"only write README.md and {PUBLISHED} again, from their samples")
-    options = parser.parse_args()
+    options = parse(sys.argv[1:])
     if options.render:
-        _save(ROOT, published_files())
+        write(pages.read(ROOT), ROOT)
         return 0
-    began = time.monotonic()
+    ours, consul = programs()
+    run = Run(options, first_report(options, machine.describe(os.environ["PATH"])), time.monotonic())
+    run.say(f"Python {run.report.about['Python']}; installing rostra")
+    if options.tiny:
+        fleet_data.shrink()
+    for name in [name for name in os.environ if name.startswith(("PYTHON", "CONSUL_", "ROSTRA_"))]:
+        del os.environ[name]  # they would change what the agents and commands do
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the agents are stopped
     with tempfile.TemporaryDirectory() as folder:
-        path = path_with(options.consul, Path(folder))
-        about = machine.describe(path)
-        if missing := [name for name, version in about.items() if version == machine.NOT_HERE]:
-            print(f"not on PATH: {', '.join(missing)}; what needs them is left out", file=sys.stderr)
-        run = Run(options.quick, path, began + QUICK_S)
-        for topic in choose(options.only):
-            run.take(topic)
-    report = pages.Report(about, options.quick, time.monotonic() - began, run.results)
-    text = f"# {pages.TITLE}\n\n{pages.markdown(report)}"
-    _save(options.out, {"report.md": text, "report.html": pages.html(report), **pages.plots(report)})
-    write_samples(report, options.out / "samples.json")
-    if options.publish:
-        publish(report)
-    print("\n" + pages.headlines(report, ""))
-    print(f"\n{options.out / 'report.html'}, {options.out / 'report.md'}: {pages.summary(report)}")
-    return 1 if any(result.problems for result in run.results) else 0
+        ours = replace(ours, command=[str(install(Path(folder, "environment")))])
+        for number, setting in enumerate(SETTINGS[options.access]):
+            run.measure(setting, (ours, consul), Path(folder, str(number)))
+    print(f"\n{pages.headlines(run.report)}\n{pages.summary(run.report)}")
+    for what, error in run.report.problems.items():
+        print(f"FAILED: {what}: {error}")
+    return 1 if run.report.problems else 0
 
 
 if __name__ == "__main__":

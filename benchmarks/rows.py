@@ -1,4 +1,4 @@
-"""What a benchmark found, so that a program can read it: ``-json FILE`` of each benchmark, which ``report.py`` puts together."""
+"""What a benchmark found, so that a program can read it: ``-json FILE`` of each benchmark, and the samples of ``report.py``."""
 
 from __future__ import annotations
 
@@ -42,11 +42,9 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def ratio(self) -> float | None:
-        """Ours to the peer's: the median of the pairs' where there are pairs, else of the medians."""
-        if self.peer_value is None or min(self.peers) <= 0:
+        """Our median divided by the peer's. None unless both are above zero."""
+        if self.peer_value is None or min(self.value, self.peer_value) <= 0:
             return None
-        if len(self.ours) == len(self.peers):
-            return statistics.median(own / other for own, other in zip(self.ours, self.peers, strict=True))
         return self.value / self.peer_value
 
     @property
@@ -61,7 +59,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("-json", type=Path, metavar="FILE", help="also write what was found to this file, for report.py")
+    parser.add_argument("-json", type=Path, metavar="FILE", help="also write what was found to this file, as JSON")
 
 
 def write(path: Path | None, rows: Sequence[Row]) -> None:
@@ -73,7 +71,3 @@ def write(path: Path | None, rows: Sequence[Row]) -> None:
 
 def _ended(samples: Sequence[float]) -> list[float]:
     return [value for value in samples if math.isfinite(value)]
-
-
-def read(path: Path) -> list[Row]:
-    return msgspec.json.decode(path.read_bytes(), type=list[Row])

@@ -89,7 +89,7 @@ def main() -> None:
                 samples[name].append(_measure(Path(folder), BODY + fixture))
                 print(name, samples[name][-1], file=sys.stderr)
     machine = describe(os.environ["PATH"])
-    print(", ".join(f"{title} {machine[title]}" for title in ("machine", "system", "load before", "rostra", "Consul")))
+    print(", ".join(f"{title} {machine[title]}" for title in ("machine", "system", "Python", "load before", "rostra", "Consul")))
     print(f"\n| {TESTS} tests, median of {PAIRS} runs | rostra | consul agent -dev |\n| --- | --- | --- |")
     for title, field in (("the whole run", "wall_s"), ("its processor time", "processor_s"), ("until a test has its agent", "setup_s")):
         figures = [statistics.median(getattr(sample, field) for sample in samples[name]) for name in ("rostra", "consul")]
