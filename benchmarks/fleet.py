@@ -21,7 +21,6 @@ from fleet_cluster import Fleet
 from fleet_load import Connection, Door, Http, Request, send_all, watch
 from fleet_operations import Draw, Names, Traffic, unasked_names, watched
 
-SESSIONS: Final = 1000
 REST_S: Final = 3.0
 CHANGES_A_SECOND: Final = 50
 CONNECTIONS: Final = 16
@@ -47,9 +46,9 @@ class Side:
 
 
 async def prepare(side: Side) -> None:
-    """Creates the sessions, uses each token once, and measures the rest."""
+    """Creates a session for each 100 keys, uses each token once, and measures the rest."""
     fleet, traffic = side.fleet, side.traffic()
-    creations = (traffic.create_session() for _ in range(SESSIONS))
+    creations = (traffic.create_session() for _ in range(data.KEYS // 100))
     await send_all(fleet.door(), creations, CONNECTIONS, lambda answer: side.sessions.append(json.loads(answer.body)["ID"]))
     if fleet.access:  # the agents of a fleet have seen its tokens before
         for door in (fleet.door(), fleet.door(of_leader=True)):

@@ -18,7 +18,7 @@ from typing import Final
 import fleet_data as data
 import psutil
 import uvloop
-from fleet_load import Door, Http, send_all
+from fleet_load import Door, Http, store_all
 from http_agents import Program
 
 from tests.support.consul import Agent, running_consul
@@ -97,7 +97,7 @@ def running_fleet(program: Program, folder: Path, network: str, stages: Stages =
             for name, requests in stages():
                 if access or name not in data.ACCESS_STAGES:
                     began = time.monotonic()
-                    uvloop.run(asyncio.wait_for(send_all(fleet.door(of_leader=name != "checks"), requests, 16), STAGE_S))
+                    uvloop.run(asyncio.wait_for(store_all(fleet.door(of_leader=name != "checks"), requests, 8), STAGE_S))
                     print(f"{program.name}: stored {name} in {time.monotonic() - began:.0f} s", flush=True)
             filled.touch()
         queries = data.QUERIES if stages is data.stages else 0

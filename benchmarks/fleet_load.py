@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 import httptools
 
 DNS_RETRY_S: Final = 5.0
+STORE_ATTEMPTS: Final = 5
 
 
 class Http(NamedTuple):
@@ -150,6 +151,27 @@ async def _send(door: Door, requests: Iterator[Request], answered: Callable[[Ans
         kept.transport.close()
         transport.close()
     return count
+
+
+async def store_all(door: Door, requests: Iterator[Http], connections: int) -> None:
+    """Like ``send_all``, but repeats a request that fails, as one may during an election or on a busy machine."""
+
+    async def store() -> None:
+        connection = await Connection.open(door)
+        for request in requests:
+            for attempts_left in reversed(range(STORE_ATTEMPTS)):
+                try:
+                    await connection.ask(request)
+                    break
+                except WrongAnswer:
+                    if not attempts_left:
+                        raise
+                    connection.transport.close()
+                    await asyncio.sleep(1)
+                    connection = await Connection.open(door)
+        connection.transport.close()
+
+    await asyncio.gather(*(store() for _ in range(connections)))
 
 
 async def watch(door: Door, request_after: Callable[[int], Http], parked: Callable[[], None]) -> None:
