@@ -80,19 +80,22 @@ class Run:
                 sides = list(pool.map(start, chosen))
             uvloop.run(_prepare(sides))
             self.report.problems.pop(setting, None)
-            for name, unit, take in self.rows(sides, stack):
+            for name, unit, take in self.rows(setting, sides, stack):
                 if re.search(self.options.only, name):
                     with self.attempt(f"{name}, {setting}"):
                         self._keep(setting, name, unit, take())
 
-    def rows(self, sides: Sequence[fleet.Side], stack: ExitStack) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
-        """The name, the unit and the measurement of each row, in order."""
+    def rows(
+        self, setting: str, sides: Sequence[fleet.Side], stack: ExitStack
+    ) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
+        """The name, the unit and the measurement of each row. Warm rows without a target come last, for a run that is stopped early."""
 
         def compare(case: fleet.Case) -> fleet_agent.Samples:
             return uvloop.run(asyncio.wait_for(fleet.compare(case, sides, self.options.seconds), ROW_S))
 
-        for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())):
-            yield case.name, case.unit, partial(compare, case)
+        first = [case for case in fleet.CASES if case.name in TARGETS[setting] or isinstance(case, fleet.Cold | fleet.EarlyDns)]
+        last = [case for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())) if case not in first]
+        yield from ((case.name, case.unit, partial(compare, case)) for case in first)
         fleets = [side.fleet for side in sides]
         clients = fleet_agent.Clients(fleets, stack, 1.0 if self.options.tiny else REST_S)
         yield "client agent: processor time at rest", "ms a second", clients.rest_ms
@@ -100,6 +103,7 @@ class Run:
         yield "the command `members`", "ms", clients.members_ms
         yield "the command `kv get`", "ms", clients.kv_get_ms
         yield "client agent: processor time until its first answer", "ms", partial(fleet_agent.first_answer_ms, fleets)
+        yield from ((case.name, case.unit, partial(compare, case)) for case in last)
 
     def _keep(self, setting: str, name: str, unit: str, samples: fleet_agent.Samples) -> None:
         ours, peers = ([round(value, 2) for value in own] for own in samples)

@@ -117,7 +117,10 @@ def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None
 
 def test_every_target_is_a_row_that_is_measured(benchmarks: Any, found: Any) -> None:
     run = benchmarks.report.Run(benchmarks.report.parse([]), found, 0.0)
-    assert {name for _, name, _ in found.targets()} <= {name for name, _, _ in run.rows([], None)}
+    for setting, targets in benchmarks.targets.TARGETS.items():
+        names = [name for name, _, _ in run.rows(setting, [], None)]
+        assert len(names) == len(set(names))
+        assert set(names) >= {*targets, *(case.name for case in benchmarks.fleet.CASES)}
 
 
 def test_cold_rows_ask_for_no_name_twice_and_for_none_that_was_asked_before(benchmarks: Any) -> None:
