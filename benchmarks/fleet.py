@@ -64,14 +64,16 @@ async def prepare(side: Side) -> None:
 @asynccontextmanager
 async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
     """The blocking queries of the mix."""
-    traffic, parked, tasks = side.traffic(), asyncio.Semaphore(0), []
+    traffic, starting, tasks = side.traffic(), asyncio.Semaphore(CONNECTIONS), []
     async with asyncio.TaskGroup() as group:
         for read, numbers in zip((traffic.health, traffic.read_key), watched(), strict=True):
             for number in numbers:
                 token = traffic.draw(data.TOKENS // data.TEAMS) * data.TEAMS + number % data.TEAMS
                 after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
-                tasks.append(group.create_task(watch(door, after, parked.release)))
-                await parked.acquire()
+                await starting.acquire()
+                tasks.append(group.create_task(watch(door, after, starting.release)))
+        for _ in range(CONNECTIONS):  # until the last ones have their first answer
+            await starting.acquire()
         yield
         for task in tasks:
             task.cancel()
