@@ -204,7 +204,7 @@ def main() -> int:
     print("|", " | ".join(["---"] * (len(names) + 2)), "|")
     for what in medians[names[0]]:
         values = [medians[name][what] for name in names]
-        ratio = f"{medians[DEV][what] / medians[PEER][what]:.2f}" if options.consul else ""
+        ratio = f"{medians[DEV][what] / medians[PEER][what]:.2f}" if options.consul and medians[PEER][what] else ""
         print("|", " | ".join([what, *(f"{value:.3f}" for value in values), ratio]), "|")
     rows.write(options.json, _rows(samples))
     return 0
