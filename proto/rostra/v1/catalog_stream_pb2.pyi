@@ -146,10 +146,13 @@ class WriteRequest(_message.Message):
     HELLO_FIELD_NUMBER: _builtins.int
     BATCH_FIELD_NUMBER: _builtins.int
     WATCH_ID_FIELD_NUMBER: _builtins.int
+    TAKES_PROGRESS_FIELD_NUMBER: _builtins.int
     watch_id: _builtins.int
     """With Hello: the watch_id of the client's Watch stream to this server. That stream then gets a BarrierReached after each write, without
     a request. 0: none.
     """
+    takes_progress: _builtins.bool
+    """With Hello: the client takes WriteResults.progress in place of that BarrierReached. Since 0.4."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Opens the stream."""
@@ -164,10 +167,11 @@ class WriteRequest(_message.Message):
         hello: _common_pb2.Hello | None = ...,
         batch: Global___WriteBatch | None = ...,
         watch_id: _builtins.int = ...,
+        takes_progress: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["batch", b"batch", "content", b"content", "hello", b"hello"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["batch", b"batch", "content", b"content", "hello", b"hello", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["batch", b"batch", "content", b"content", "hello", b"hello", "takes_progress", b"takes_progress", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -286,22 +290,60 @@ class WriteResults(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     RESULTS_FIELD_NUMBER: _builtins.int
+    PROGRESS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def results(self) -> _containers.RepeatedCompositeFieldContainer[Global___WriteResult]:
         """One for each write that is complete."""
+
+    @_builtins.property
+    def progress(self) -> Global___WatchProgress:
+        """Present if the Watch stream named in Hello has nothing left to send for these writes. That stream then gets no BarrierReached."""
 
     def __init__(
         self,
         *,
         results: _abc.Iterable[Global___WriteResult] | None = ...,
+        progress: Global___WatchProgress | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["results", b"results"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["progress", b"progress", "results", b"results"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___WriteResults: _TypeAlias = WriteResults  # noqa: Y015
+
+@_typing.final
+class WatchProgress(_message.Message):
+    """WatchProgress stands for a BarrierReached with barrier 0 at a certain position of a Watch stream."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SENT_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    PLACE_FIELD_NUMBER: _builtins.int
+    sent: _builtins.int
+    """It holds when the client has received so many messages after Hello. Those in a batch count singly; all fragments of one count as one."""
+    index: _builtins.int
+    """The index of the BarrierReached."""
+    @_builtins.property
+    def place(self) -> Global___LogPlace:
+        """The place that the message would have had."""
+
+    def __init__(
+        self,
+        *,
+        sent: _builtins.int = ...,
+        index: _builtins.int = ...,
+        place: Global___LogPlace | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["place", b"place"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index", "place", b"place", "sent", b"sent"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WatchProgress: _TypeAlias = WatchProgress  # noqa: Y015
 
 @_typing.final
 class WriteResult(_message.Message):
@@ -318,7 +360,9 @@ class WriteResult(_message.Message):
     index: _builtins.int
     """Log index at which it was applied. Views that have reached this index show the write."""
     watch_told: _builtins.bool
-    """Whether the Watch stream named in Hello gets a BarrierReached with barrier 0 after everything up to index."""
+    """Whether the Watch stream named in Hello gets a BarrierReached with barrier 0 after everything up to index, or
+    WriteResults.progress stands for it.
+    """
     @_builtins.property
     def error(self) -> _common_pb2.ErrorDetail:
         """Absent on success. UnknownOutcome: the write may or may not have been applied."""

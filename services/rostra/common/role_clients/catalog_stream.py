@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import secrets
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from google.protobuf.message import DecodeError
@@ -68,6 +68,14 @@ class NumberedWrite(Struct, frozen=True):
     trace: str = ""
 
 
+class WatchProgress(Struct, frozen=True):
+    """Once a Watch stream has received ``sent`` messages, its topics have everything up to ``index``, and its place is ``place``."""
+
+    sent: int
+    index: int
+    place: Place
+
+
 def prepare_write(command: Command, request_id: bytes) -> EncodedCommand:
     """Encodes a command, once for all attempts. Raises ``BadRequest`` if it is too large for a message."""
     encoded = encode_command(command, request_id)
@@ -101,11 +109,15 @@ class CatalogStreamClient:
             opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
 
-    def write(self, watch_id: int = 0) -> WriteStream:
+    def write(self, watch_id: int = 0, on_progress: Callable[[WatchProgress], None] | None = None) -> WriteStream:
         """A Write stream. Use it as an async context manager. ``watch_id`` names this process's Watch stream to the same catalog, which
-        then reports the index of each write on that stream too. It is not used for a catalog in this process."""
+        then reports the index of each write on that stream too. It is not used for a catalog in this process. With
+        ``on_progress``, the catalog may save that report: the function gets it before ``receive`` returns the results."""
         opening = catalog_stream_pb2.WriteRequest(hello=self._hello, watch_id=0 if self.is_near else watch_id)
-        return WriteStream(self._stub.Write, opening)
+        opening.takes_progress = on_progress is not None
+        stream = WriteStream(self._stub.Write, opening)
+        stream.on_progress = on_progress
+        return stream
 
 
 class _CatalogStream(BidiStream[Request, Response]):
@@ -139,7 +151,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
             each: catalog_stream_pb2.GetBarrierRequest(watch_id=watch_id, consistency=common_pb2.Consistency.ValueType(each.value))
             for each in Consistency
         }
-        self._received = 0
+        self.received = 0
         self._unread: deque[catalog_stream_pb2.WatchResponse] = deque()
         self.batches = False
         self.relation = Relation.SAME
@@ -171,7 +183,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         if self._get_barrier is None:
             return 0
         found = self._get_barrier.at_once(self._barriers[consistency])
-        return int(found.index) if found is not None and found.sent == self._received else 0
+        return int(found.index) if found is not None and found.sent == self.received else 0
 
     async def send(self, *requests: WatchRequest) -> None:
         """Sends requests, in as few messages as the server allows. Waits while the server is slow."""
@@ -201,7 +213,7 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
                 self.place = Place(max(self.place.index, message.delta.index, message.snapshot.index, message.contact.applied_index))
             if isinstance(event, Contact):
                 self._take_datacenters(message)
-            self._received += 1  # only after decoding: before that, no view can have the content
+            self.received += 1  # only after decoding: before that, no view can have the content
             if event is not None:
                 return event
 
@@ -225,6 +237,8 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
 class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream_pb2.WriteResponse]):
     """Sends batches of writes, and receives results."""
 
+    on_progress: Callable[[WatchProgress], None] | None = None
+
     def refusal_of(self, write: EncodedCommand) -> Unsupported | None:
         """The error for a write that must not be sent. A catalog of version 0.2, whose Hello has no mode, would end the stream for all."""
         if self.access is AccessMode.UNKNOWN and len(write.data) > SMALL_VALUE_BYTES and write.level >= LARGE_LEVEL:
@@ -246,6 +260,8 @@ class WriteStream(_CatalogStream[catalog_stream_pb2.WriteRequest, catalog_stream
     async def receive(self) -> list[WriteResult]:
         """The next results, in any order."""
         message = await self.read()
+        if self.on_progress is not None and (progress := message.results.progress).index:
+            self.on_progress(WatchProgress(progress.sent, progress.index, Place(progress.place.index, progress.place.stamp)))
         return [
             WriteResult(
                 result.sequence,
