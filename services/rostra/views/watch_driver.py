@@ -21,7 +21,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Relation
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import NAMED, Topic
-from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
+from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchProgress, WatchStream
 from rostra.common.role_clients.messages import (
     REPORT_S,
     UNASKED,
@@ -112,6 +112,8 @@ class WatchDriver:
         self._clock_check = ClockCheck(CLIENT_PATIENCE_S)
         self._to_send = asyncio.Event()
         self._receipts: list[Receipt] = []
+        self._progress: dict[int, WatchProgress] = {}
+        """Progress that has overtaken messages of the stream, by the number of the last of them."""
         self._expiry: asyncio.TimerHandle | None = None
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
@@ -180,6 +182,20 @@ class WatchDriver:
         sent."""
         if self._stream is not None and self.subscriptions.lists_live and not self.subscriptions.has_requests:
             self._advance_applied(self._stream.reach(Consistency.STALE))
+
+    def take_progress(self, watch_id: int, progress: WatchProgress) -> None:
+        """Takes what came with the results of writes, in place of a message on the Watch stream with this ID."""
+        stream = self._stream
+        if stream is None or stream.watch_id != watch_id:
+            return
+        if stream.received < progress.sent:
+            self._progress[progress.sent] = progress
+            return
+        self._failover.heard_at = self._loop.time()
+        if stream.place.index < progress.place.index:
+            stream.place = progress.place
+            self.subscriptions.history.reached(stream.place)
+        self._answered(BarrierAnswer(UNASKED, progress.index))
 
     async def live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live on a stream, or its question is answered. The caller has pinned the topic.
@@ -299,6 +315,7 @@ class WatchDriver:
     def _close(self) -> None:
         self._stream, self._loading = None, None
         self._receipts.clear()
+        self._progress.clear()
         self.applied.restart(0)  # the next writes may get their indexes from another log
         self.subscriptions.close()
         self.tokens.close()
@@ -381,6 +398,8 @@ class WatchDriver:
             else:
                 self._take(event)
             self.settle()
+            if (progress := self._progress.pop(stream.received, None)) is not None:
+                self.take_progress(stream.watch_id, progress)
             if stream.is_near and len(self.applied):
                 self.update_applied()
             event = await stream.receive()

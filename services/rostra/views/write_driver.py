@@ -9,6 +9,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from functools import partial
 
 from msgspec import Struct
 
@@ -134,7 +135,8 @@ class WriteDriver:
             self._writes.lost()
 
     async def _serve(self, connection: Connection) -> None:
-        async with self._connect(connection.upstream).write(connection.watch_id) as stream:
+        take_progress = partial(self._watch_driver.take_progress, connection.watch_id)
+        async with self._connect(connection.upstream).write(connection.watch_id, take_progress) as stream:
             self._watch_driver.check_cluster(connection.upstream, stream.cluster_id)
             self.on_hello(stream)
             await run_until_first_ends(views_write_receiver=self._receive(stream), views_write_sender=self._send(stream))

@@ -38,23 +38,17 @@ class StreamWrite:
     def end(self, outcome: CommandOutcome) -> None:
         """Completes the write with its log index, or with an error."""
         if outcome.error is None:
-            told = self._results.tell_watch(outcome.index)
-            result = catalog_stream_pb2.WriteResult(sequence=self._sequence, index=outcome.index, watch_told=told)
+            result = catalog_stream_pb2.WriteResult(sequence=self._sequence, index=outcome.index)
         else:
             result = catalog_stream_pb2.WriteResult(sequence=self._sequence, error=detail_from_error(outcome.error))
         self._results.end(self, result, 0 if outcome.error is None else result.ByteSize())
 
 
 class StreamResults:
-    """The pending writes and results of one stream.
+    """The pending writes and results of one stream. Calls ``leave`` for every write that is still pending when the stream ends."""
 
-    Calls ``leave`` for every write that is still pending when the stream ends. Calls ``tell_watch`` with each applied index before the
-    result is sent, so that the client's Watch stream usually shows the write first. ``tell_watch`` returns whether the client has such a
-    stream."""
-
-    def __init__(self, leave: Callable[[Waiter], None], tell_watch: Callable[[int], bool]) -> None:
+    def __init__(self, leave: Callable[[Waiter], None]) -> None:
         self._leave = leave
-        self.tell_watch = tell_watch
         self.backlog = Backlog()
         self._under_way: dict[StreamWrite, None] = {}
         self._results: list[catalog_stream_pb2.WriteResult] = []

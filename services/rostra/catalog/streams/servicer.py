@@ -134,12 +134,15 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         check_hello(opening.hello, self._driver.cluster_id)
         yield catalog_stream_pb2.WriteResponse(hello=self._hello())
         SENDER.set((opening.hello.node.name, opening.hello.node.id))
-        results = StreamResults(self._writes.leave, lambda index: self._tell_progress(opening.watch_id, index))
+        results = StreamResults(self._writes.leave)
         try:
             async with StreamTasks() as stream_tasks:
                 stream_tasks.start(self._writes.take(request_iterator, results, stream_tasks), "catalog: write stream")
                 while (batch := await results.take()) is not None:
-                    yield catalog_stream_pb2.WriteResponse(results=catalog_stream_pb2.WriteResults(results=batch))
+                    response = catalog_stream_pb2.WriteResponse()
+                    response.results.results.extend(batch)
+                    self._tell_progress(opening, response.results)
+                    yield response
         finally:
             results.leave()
 
@@ -207,7 +210,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
 
     async def GetBarrier(self, request: catalog_stream_pb2.GetBarrierRequest, context: Any) -> catalog_stream_pb2.GetBarrierResponse:
         watch = self._watches_by_id.get(request.watch_id)
-        if watch is None or not (watch.session.is_quiet and watch.tokens.is_quiet):
+        if watch is None or not watch.is_quiet:
             return catalog_stream_pb2.GetBarrierResponse()
         index = self._reads.fresh_index_now(consistency_of(request))
         return catalog_stream_pb2.GetBarrierResponse(index=index, sent=watch.session.sent)
@@ -215,13 +218,19 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def CheckMembers(self, request: catalog_stream_pb2.CheckMembersRequest, context: Any) -> catalog_stream_pb2.CheckMembersResponse:
         return await check_members(self._parts, request.claims, CONFIRM_S)
 
-    def _tell_progress(self, watch_id: int, index: int) -> bool:
-        watch = self._watches_by_id.get(watch_id)
+    def _tell_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
+        """Tells the writer when its views show these writes: with the results if its Watch stream is quiet, otherwise on that stream."""
+        watch, index = self._watches_by_id.get(opening.watch_id), 0
         if watch is None:
-            return False
-        watch.session.tell_progress(index)
-        self._wakes.hurry(watch.changed.set)
-        return True
+            return
+        for result in message.results:
+            result.watch_told, index = result.index > 0, max(index, result.index)
+        if index and opening.takes_progress and watch.is_quiet and not watch.done and (place := self._advance(watch)) is not None:
+            progress = message.progress
+            progress.sent, progress.index, progress.place.index, progress.place.stamp = watch.session.sent, index, place.index, place.stamp
+        elif index:
+            watch.session.tell_progress(index)
+            self._wakes.hurry(watch.changed.set)
 
     async def _welcome(self, opening: catalog_stream_pb2.WatchRequest, watch: Watcher) -> catalog_stream_pb2.WatchResponse:
         """The Hello, with what the watcher's place is to the log. If the two differ, only the leader can say which one is outdated."""

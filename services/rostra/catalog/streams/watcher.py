@@ -47,6 +47,11 @@ class Watcher:
         self._tokens: dict[str, _WatchToken] = {}
         self._token_of: dict[int, str] = {}
 
+    @property
+    def is_quiet(self) -> bool:
+        """Whether a watcher that has received all ``session.sent`` messages is up to date."""
+        return self.session.is_quiet and self.tokens.is_quiet
+
     def end(self, error: RostraError | None) -> None:
         """Ends the stream, with an error if one is given."""
         if not self.done:

@@ -1,0 +1,86 @@
+"""How a hub learns from a real catalog that its views show its write, and how many messages that takes."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.keys import Transaction
+from rostra.common.model.topics import NODES
+from rostra.common.role_clients.catalog_stream import WatchStream
+from rostra.common.role_clients.messages import WatchEvent
+from rostra.views import hub as hub_module
+from rostra.views.hub import Hub
+from rostra.views.limits import HubLimits
+from rostra.views.upstreams import FixedUpstreams, Upstream
+
+from ..conftest import World, stop
+from ..fake_consensus_servicer import IDENTITY
+from ..helpers import op, registration
+
+pytestmark = pytest.mark.parametrize("world", ["over a socket"], indirect=True)
+
+
+class Events:
+    """What the Watch stream has brought, without reports. Nothing arrives while ``flows`` is not set."""
+
+    def __init__(self) -> None:
+        self.seen: list[WatchEvent] = []
+        self.flows = asyncio.Event()
+        self.flows.set()
+
+
+@pytest.fixture
+def events(monkeypatch: pytest.MonkeyPatch) -> Events:
+    events, read, receive = Events(), WatchStream.read, WatchStream.receive
+
+    async def gated(stream: WatchStream) -> object:
+        message = await read(stream)
+        await events.flows.wait()
+        return message
+
+    async def noted(stream: WatchStream) -> WatchEvent:
+        if not isinstance(event := await receive(stream), Contact):
+            events.seen.append(event)
+        return event
+
+    monkeypatch.setattr(WatchStream, "read", gated)
+    monkeypatch.setattr(WatchStream, "receive", noted)
+    return events
+
+
+@pytest.fixture
+async def hub(world: World, events: Events, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Hub]:
+    """No timer ends the wait of a write for the views, or sends a barrier."""
+    monkeypatch.setattr(hub_module, "WORD_S", 600.0)
+    hub = Hub(FixedUpstreams([Upstream("catalog", world.channel)]), IDENTITY, limits=HubLimits(timeout_s=600.0))
+    task = asyncio.create_task(hub.run())
+    await hub.read([NODES], Consistency.DEFAULT)
+    events.seen.clear()
+    yield hub
+    await stop(task)
+
+
+async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: World, hub: Hub, events: Events) -> None:
+    for number in range(5):
+        async with asyncio.timeout(30):
+            index = await hub.write(Transaction((op("set", b"key%d" % number),)))
+        assert hub.shows(index)
+        assert hub._subscriptions.history.place == world.role.driver.state.place, "the next server must have the write too"
+    assert not events.seen
+
+
+async def test_a_result_that_overtakes_the_change_waits_for_it(world: World, hub: Hub, events: Events) -> None:
+    events.flows.clear()
+    write = asyncio.create_task(hub.write(registration("a")))
+    await world.until(lambda: bool(hub._watch_driver._progress and len(hub._watch_driver.applied)))
+    assert not write.done()
+    events.flows.set()
+    async with asyncio.timeout(30):
+        index = await write
+    reading = hub.peek([NODES])
+    assert reading is not None
+    assert (reading.views[0].index, len(events.seen)) == (index, 1)
