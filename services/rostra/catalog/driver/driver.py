@@ -191,7 +191,7 @@ class CatalogDriver:
             self._apply_read(entry, command)
         self._publish()
         self._count(len(entries), time.perf_counter() - started)
-        handover.report()
+        handover.taken()
         return True
 
     async def _apply(self, event: Entries) -> None:

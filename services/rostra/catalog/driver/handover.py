@@ -52,6 +52,11 @@ class Handover:
         """Tells the sender that more entries were applied."""
         self._changed.set()
 
+    def taken(self) -> None:
+        """``report`` for entries that consensus delivered by a call. It knows that they are applied, so only a snapshot can be due."""
+        if self._wanted != NOT_WANTED:
+            self._changed.set()
+
     def want(self, minimum_index: int) -> None:
         """Requests a snapshot that covers at least ``minimum_index``."""
         self._wanted = minimum_index

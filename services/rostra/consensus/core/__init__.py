@@ -9,6 +9,7 @@
 ``configuration``  the cluster membership and its history
 ``retention``      how large the log may grow, and how much of it stays after a snapshot
 ``progress``       a leader's knowledge of one peer
+``pacing``         how long a leader keeps back what nobody waits for
 ``quorum``         calculations with majorities
 ``lease``          the leader lease
 ``grants``         read grants: followers answer default reads without asking the leader

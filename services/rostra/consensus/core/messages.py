@@ -76,11 +76,6 @@ class AppendRequest(Header, frozen=True, tag=True):
     common_level: int = 0
     clock_ms: int = 0
 
-    @property
-    def is_notice(self) -> bool:
-        """Whether it only announces the commit index."""
-        return self.round == NO_ANSWER and not self.entries
-
 
 class AppendResponse(Header, frozen=True, tag=True):
     """On success, everything up to ``match_index`` is on the sender's disk and equal to the leader's log.

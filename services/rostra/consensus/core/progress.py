@@ -36,10 +36,12 @@ class Progress:
         "acked_round",
         "answer_s",
         "append_took_s",
+        "awaited_index",
         "cannot_write",
         "contact_at",
         "entries_sent",
         "heartbeat_took_s",
+        "kept_since",
         "last_append_round",
         "leaving_at",
         "match_index",
@@ -56,6 +58,10 @@ class Progress:
         self.match_index = 0
         self.next_index = next_index
         self.sent_commit = 0
+        self.awaited_index = 0
+        """A request at the peer waits until the peer knows that this entry is committed."""
+        self.kept_since = math.inf
+        """Since when there are entries or a commit index that were not sent to the peer."""
         self.snapshot_index = 0
         """The end of the snapshot that the peer is receiving, or has received. 0 if there was none, or if the connection broke since."""
         self.acked_round = 0

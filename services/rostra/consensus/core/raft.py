@@ -45,6 +45,7 @@ from rostra.consensus.core.model import (
     SnapshotMeta,
     Write,
 )
+from rostra.consensus.core.pacing import Pacing
 from rostra.consensus.core.progress import PeerState, Progress
 from rostra.consensus.core.quorum import majority, quorum_value
 from rostra.consensus.core.read_index import ReadContext, ReadQueue
@@ -140,6 +141,8 @@ class Core:
         self._heartbeat_at = math.inf
         self._cut_off_at = math.inf
         self._heartbeat_due = False
+        self._pacing = Pacing(self.options.max_delay_s)
+        self._kept_until = math.inf
         self._reads = ReadQueue()
         self._forwarded_reads: set[int] = set()
         self._held_grant = HeldGrant(now, self.options.grants_from)
@@ -192,7 +195,7 @@ class Core:
         if not self._progress:
             return math.inf
         transfer_at = math.inf if self._transfer is None else self._transfer.until
-        return min(self._heartbeat_at, self._ask_all_at, self._cut_off_at, transfer_at)
+        return min(self._heartbeat_at, self._ask_all_at, self._cut_off_at, self._kept_until, transfer_at)
 
     @property
     def heartbeat_at(self) -> float:
@@ -276,7 +279,14 @@ class Core:
         index = self.log.last_index + 1
         time_ns, term, kind = self._next_time_ns(now), self.term, int(EntryKind.COMMAND)
         self._append([Entry(each, term, kind, time_ns, data) for each, data in enumerate(commands, index)])
+        self._pacing.proposed(now)
         return index
+
+    def hurry(self, node_id: str, index: int) -> None:
+        """A request at that server waits for the commit of an entry. Nothing is kept back from it until it is told."""
+        for peer, progress in self._progress.items():
+            if peer.node_id == node_id:
+                progress.awaited_index = max(progress.awaited_index, index)
 
     @property
     def known_level(self) -> int:
@@ -984,15 +994,23 @@ class Core:
             asked = self._progress.keys()
         elif self._reads.wants_round:
             asked = self._quickest_quorum()
+        last_index, self._kept_until = self.log.last_index, math.inf
+        needed = self.needed_to_commit() if self.commit_index < last_index else ()
         for peer, progress in self._progress.items():
             if progress.verify:
                 self._verify(peer, progress, round_)
-            while progress.can_send() and self._send_append(peer, progress, round_, shared):
-                pass
+            due_at = now if peer in asked else self._due_at(progress, now)
+            if due_at <= now or peer in needed:
+                while progress.can_send() and self._send_append(peer, progress, round_, shared):
+                    pass
             if peer in asked:
                 self._send_heartbeat(peer, progress, round_)
-            elif progress.sent_commit < min(progress.match_index, self.commit_index):
+            elif due_at <= now and progress.sent_commit < min(progress.match_index, self.commit_index):
                 self._send_heartbeat(peer, progress, NO_ANSWER)
+            if progress.next_index > last_index and progress.sent_commit >= min(progress.match_index, self.commit_index):
+                progress.kept_since = math.inf
+            elif due_at > now:
+                self._kept_until = min(self._kept_until, due_at)
         if len(self._outbox) > sent:
             self._round = round_
             self._send_times.sent(round_, now)
@@ -1010,6 +1028,16 @@ class Core:
             self._ask_target_to_stand(now)
         self._dismiss_removed(now)
 
+    def _due_at(self, progress: Progress, now: float) -> float:
+        """When a peer gets what no commit needs (``pacing``). Entries wait for their commit, so that one message has both. Nothing waits
+        while a request at the peer does, or while the peer, the term or the membership is not settled."""
+        progress.kept_since = min(progress.kept_since, now)
+        awaited = max(progress.awaited_index, self._term_start_index, self.history.latest_index)
+        if progress.sent_commit < awaited or progress.state is not PeerState.REPLICATE or self._transfer is not None:
+            return now
+        awaits_commit = self.commit_index < progress.next_index <= self.log.last_index
+        return progress.kept_since + (self._pacing.longest_s if awaits_commit else self._pacing.delay_s)
+
     def _quickest_quorum(self) -> Sequence[PeerId]:
         """The peers that get a read round: only as many as a quorum needs. They are the same as before, unless others answer twice as fast.
         If one of them does not answer, all peers soon get a heartbeat, and each answer to it also confirms this round."""
@@ -1021,16 +1049,18 @@ class Core:
         others = sorted((voters & self._progress.keys()) - {self.id}, key=takes)
         return others[: majority(len(voters)) - (self.id in voters)]
 
-    def needed_to_commit(self, preferred: Collection[str]) -> Collection[PeerId]:
-        """The peers whose answers commit the next entry: those with a read grant, and as many others as a quorum needs. Of these,
-        ``preferred`` nodes come first, and then those that have most of the log."""
-
-        def comes_first(voter: PeerId) -> tuple[bool, int, PeerId]:
-            return voter.node_id not in preferred, -self._progress[voter].match_index, voter
-
+    def needed_to_commit(self) -> Collection[PeerId]:
+        """The peers whose answers commit the next entry: those with a read grant, and as many others as a quorum needs. Of these, peers
+        that wait for an uncommitted entry come first, then those that have most of the log, then the quickest."""
         voters = self.configuration.voters
-        others = sorted((voters & self._progress.keys()) - {self.id}, key=comes_first)
-        return {*others[: majority(len(voters)) - (self.id in voters)], *(peer for peer in others if self._grants.of(peer) is not None)}
+        ranks = [
+            (progress.awaited_index <= self.commit_index, -progress.match_index, progress.answer_s, peer)
+            for peer, progress in self._progress.items()
+            if peer in voters
+        ]
+        others = [peer for *_, peer in sorted(ranks)]
+        count = majority(len(voters)) - (self.id in voters)
+        return others[:count] + [peer for peer in others[count:] if self._grants.of(peer) is not None]
 
     def _doubt_who_was_asked(self) -> None:
         """All peers get a heartbeat now. A peer that did not answer the last read round becomes the last choice for the next one."""
@@ -1141,7 +1171,8 @@ class Core:
         if self._grants.answered(response.sender, requested, response.round, now):
             self._advance_commit(now)
         self._heartbeat_at = min(self._heartbeat_at, now + self._grants.renewal_s)
-        self._confirm_reads()
+        if self._reads.awaits_round:
+            self._confirm_reads()
 
     def _step_back(self, response: messages.AppendResponse, progress: Progress) -> None:
         """Finds the place where the two logs may agree: the leader's last entry of the follower's conflicting term, if it has one."""
@@ -1176,6 +1207,7 @@ class Core:
             return
         confirms_term = self.commit_index < self._term_start_index
         self.commit_index = index
+        self._pacing.committed(now)
         while self._uncommitted and self._uncommitted[0][0] <= index:
             self._uncommitted_bytes -= self._uncommitted.popleft()[1]
         if confirms_term:
@@ -1256,6 +1288,7 @@ class Core:
         if reader is None:
             self._read_results.append(ReadResult(number, index))
         else:
+            self.hurry(reader.node_id, index)
             self._outbox.append(messages.ReadIndexReply(*self._header(reader), context=number, index=index))
 
     # -- membership (chapter 4) and transfer (section 3.10) ----------------------------------------------------------

@@ -46,6 +46,7 @@ class Options(Struct, frozen=True):
     - ``command_level``: the newest command level that this version understands. A cluster with a newer level is refused.
     - ``grants_from``: a follower that would ask the leader this often in a second for the index of a default read wants a read grant.
     - ``grant_s``: a grant is not longer. So a follower that dies delays writes for about as long.
+    - ``max_delay_s``: a leader keeps back for at most this long what nobody waits for (``pacing``).
     """
 
     max_append_bytes: int = 256 * 1024
@@ -61,3 +62,4 @@ class Options(Struct, frozen=True):
     command_level: int = COMMAND_LEVEL
     grants_from: float = 50.0
     grant_s: float = 0.3
+    max_delay_s: float = 0.0

@@ -28,6 +28,8 @@ class Timing(Struct, frozen=True):
 
 READ_PATIENCE_S: Final = 0.02
 """A read round first goes only to as many peers as a quorum needs. After this time without their answers, it goes to all peers."""
+MAX_DELAY_S: Final = 0.02
+"""``Options.max_delay_s`` of a server. Watches at a follower can be this much later."""
 
 
 def scaled_timing(multiplier: int) -> Timing:

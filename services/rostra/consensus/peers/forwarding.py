@@ -73,7 +73,8 @@ class Forwarder:
         ``UnknownOutcome``."""
         loop = asyncio.get_running_loop()
         until = loop.time() + timeout_s
-        await self._open(min(timeout_s, 1.0))
+        if not self.keep_open():
+            await self._open(min(timeout_s, 1.0))
         first, self._next = self._next, self._next + len(commands)
         futures: list[asyncio.Future[Outcome]] = [loop.create_future() for _ in commands]
         self._waiting.update(enumerate(futures, first))
@@ -81,7 +82,7 @@ class Forwarder:
             async with asyncio.timeout_at(until):
                 # gRPC would end the stream, for all callers, if a write on it were cancelled.
                 await asyncio.shield(self._send(first, commands, only_in_term, level, timeout_s))
-                return list(await asyncio.gather(*futures))
+                return [await each for each in futures]
         except TimeoutError:
             unknown = UnknownOutcome(f"the leader did not answer within {timeout_s:g} s")
             return [each.result() if each.done() and not each.cancelled() else unknown for each in futures]
@@ -105,7 +106,6 @@ class Forwarder:
         return self._opened.is_set()
 
     async def _open(self, limit_s: float) -> None:
-        self._wanted.set()
         self._callers_waiting += 1
         try:
             async with asyncio.timeout(limit_s):

@@ -5,8 +5,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import math
-import time
 from collections import deque
 from collections.abc import Sequence
 from typing import Any, Final, Protocol
@@ -17,7 +15,7 @@ from prometheus_client import Counter
 from rostra.common.role_clients.streams import BidiStream, Request, Response
 from rostra.common.rpc.status import error_from_detail
 from rostra.common.rpc.stream_tasks import StreamTasks
-from rostra.consensus.core.messages import AppendRequest, Message
+from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.peers.wire import MAX_BATCH_BYTES, message_to_proto, size_of
 from rostra.errors import RostraError, Unavailable
@@ -28,11 +26,6 @@ log = logging.getLogger("rostra.consensus")
 
 MAX_WAITING: Final = 4096
 """Maximum number of messages that wait for one peer. If there are more, all are dropped, and Raft probes the peer again."""
-
-DELAY_S: Final = 0.002
-"""A message that can wait is delayed for at most this long, so that it can be sent together with another one."""
-LONGER_DELAY_S: Final = 0.01
-"""The limit while other messages follow within this time, as they do if a client writes one entry after the other."""
 
 _DROPPED = Counter("rostra_consensus_dropped_messages_total", "Messages to a peer that were dropped because too many waited", ["peer"])
 
@@ -86,37 +79,16 @@ class Link:
         self._peer = peer
         self._waiting: deque[Message] = deque()
         self._arrived = asyncio.Event()
-        self._departure: asyncio.TimerHandle | None = None
-        self._delay_s = DELAY_S
-        self._delayed_at = -math.inf
         self._connected = False
 
-    def put(self, batch: Sequence[Message], *, can_wait: bool = False) -> None:
-        """Queues the messages in order. With ``can_wait`` they may be delayed for up to ``LONGER_DELAY_S``."""
-        if len(self._waiting) + len(batch) > MAX_WAITING:
+    def put(self, message: Message) -> None:
+        """Queues a message. All that are queued in one turn of the event loop leave together."""
+        if len(self._waiting) >= MAX_WAITING:
             _DROPPED.labels(self._peer.node_id).inc(len(self._waiting))
             self._waiting.clear()
             self._peers.lost(self._peer)
-        now = time.monotonic()
-        if can_wait and not self._waiting:
-            self._delayed_at = now
-        self._waiting.extend(batch)
-        if not can_wait:
-            self._delay_s = LONGER_DELAY_S if now < self._delayed_at + LONGER_DELAY_S else DELAY_S
-            self._arrived.set()
-        elif self._departure is None:
-            self._departure = asyncio.get_running_loop().call_later(self._delay_s, self._depart)
-
-    def _depart(self) -> None:
-        """Sends what still waits. The timer may be that of an earlier message, which was sent together with others."""
-        self._departure = None
-        if not self._waiting:
-            return
-        left_s = self._delayed_at + self._delay_s - time.monotonic()
-        if left_s > 0:
-            self._departure = asyncio.get_running_loop().call_later(left_s, self._depart)
-        else:
-            self._arrived.set()
+        self._waiting.append(message)
+        self._arrived.set()
 
     async def run(self) -> None:
         """Sends queued messages until cancelled. Opens a new stream after each failure."""
@@ -159,14 +131,10 @@ class Link:
             self._arrived.set()
 
     def _take(self) -> list[Message]:
-        batch: list[Message] = []
-        size = 0
-        while self._waiting and (not batch or size + size_of(self._waiting[0]) <= MAX_BATCH_BYTES):
-            message = self._waiting.popleft()
-            if self._waiting and _makes_redundant(self._waiting[0], message):
-                continue
-            size += size_of(message)
-            batch.append(message)
+        batch = [self._waiting.popleft()]
+        size = size_of(batch[0]) if self._waiting else 0
+        while self._waiting and (size := size + size_of(self._waiting[0])) <= MAX_BATCH_BYTES:
+            batch.append(self._waiting.popleft())
         return batch
 
     def _report(self, address: str, *, connected: bool, reason: RostraError | None = None) -> None:
@@ -178,11 +146,3 @@ class Link:
             log.info("peer connected", extra=where)
         else:
             log.warning("peer lost", extra={**where, "reason": reason})
-
-
-def _makes_redundant(later: Message, notice: Message) -> bool:
-    """Whether ``notice`` only announces a commit index that the message after it announces as well."""
-    if not isinstance(notice, AppendRequest) or not notice.is_notice or not isinstance(later, AppendRequest):
-        return False
-    # An append in the pipeline ends at or after the entries that the peer is known to have. So the peer can take its commit index too.
-    return later.term == notice.term and later.commit_index >= notice.commit_index

@@ -112,17 +112,18 @@ class Peers:
                 await channel.close()
             await asyncio.gather(*self._closing)
 
-    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
-        """Queues the messages, or drops them. Never blocks."""
+    def send(self, message: Message) -> None:
+        """Queues the message, or drops it. Never blocks."""
         if self._tasks is None:
             return
+        peer = message.to
         link = self._links.get(peer)
         if link is None and len(self._links) >= MAX_LINKS and not self.book.is_member(peer):
             return
         if link is None:
             link = self._links[peer] = Link(self, peer)
             self._tasks.create_task(link.run(), name=f"consensus: messages to {peer.node_id}")
-        link.put(batch, can_wait=can_wait)
+        link.put(message)
 
     async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
         """Forwards commands to the leader. After ``UnknownOutcome`` they may be committed, after any other error they are not."""

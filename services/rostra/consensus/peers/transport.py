@@ -15,9 +15,9 @@ from rostra.errors import NotLeader
 class Transport(Protocol):
     """Messages may be lost, duplicated and reordered: the protocol repeats them where necessary."""
 
-    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
-        """Sends the messages in order, or drops them. Never blocks. Calls ``Consensus.unreachable`` if the connection breaks. ``can_wait``:
-        the messages are not urgent, so they may be delayed for some milliseconds and sent together with the next ones."""
+    def send(self, message: Message) -> None:
+        """Sends a message after the earlier ones for its peer, or drops it. Never blocks. Calls ``Consensus.unreachable`` if the connection
+        breaks."""
         ...
 
     async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
@@ -36,7 +36,7 @@ class Transport(Protocol):
 class NoTransport:
     """For a server without peers."""
 
-    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
+    def send(self, message: Message) -> None:
         """Does nothing."""
 
     async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:

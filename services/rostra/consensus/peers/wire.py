@@ -9,7 +9,7 @@ from rostra.consensus.core import messages
 from rostra.consensus.core.configuration import check_configuration
 from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import Entry, EntryKind, PeerId
-from rostra.consensus.service.convert import MAX_COUNT, peer_from_proto, peer_to_proto
+from rostra.consensus.service.convert import MAX_COUNT, peer_from_proto
 from rostra.errors import BadRequest
 from rostra.v1 import raft_pb2
 
@@ -20,34 +20,28 @@ the 1 MiB that version 0.2 takes, unless it has a command of level 3."""
 
 def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
     """Converts a message. ``SnapshotInstalled`` has no protobuf form, since it is never sent."""
-    to = raft_pb2.RaftMessage(
-        cluster_id=message.cluster_id, sender=peer_to_proto(message.sender), receiver=peer_to_proto(message.to), term=message.term
-    )
+    to = raft_pb2.RaftMessage()  # filled in place, because each constructor copies its parts
+    to.cluster_id, to.term = message.cluster_id, message.term
+    sender, receiver = to.sender, to.receiver
+    sender.node_id, sender.store_id = message.sender.node_id, message.sender.store_id
+    receiver.node_id, receiver.store_id = message.to.node_id, message.to.store_id
     match message:
         case messages.AppendRequest():
             body = to.append_request
             body.round, body.previous_log_index, body.previous_log_term = message.round, message.previous_index, message.previous_term
             body.commit_index, body.common_level = message.commit_index, message.common_level
             body.clock_ms = message.clock_ms
-            if message.entries:
-                body.entries.extend(_entries_to_proto(message.entries))
+            for entry in message.entries:
+                body.entries.add(index=entry.index, term=entry.term, kind=_KIND[entry.kind], time_ns=entry.time_ns, data=entry.data)
             if message.grant is not None:
                 body.read_grant.requested_us = int(message.grant.requested * 1e6)
                 body.read_grant.length_ms = int(message.grant.length_s * 1000)
         case messages.AppendResponse():
-            to.append_response.CopyFrom(
-                raft_pb2.AppendResponse(
-                    success=message.success,
-                    match_index=message.match_index,
-                    conflict_term=message.conflict_term,
-                    round=message.round,
-                    vote_promise_ms=int(message.promise_s * 1000),
-                    command_level=message.command_level,
-                    grant_requested_us=int(message.grant_requested * 1e6),
-                    cannot_write=message.cannot_write,
-                    clock_ms=message.clock_ms,
-                )
-            )
+            answer = to.append_response
+            answer.success, answer.match_index, answer.conflict_term = message.success, message.match_index, message.conflict_term
+            answer.round, answer.vote_promise_ms = message.round, int(message.promise_s * 1000)
+            answer.command_level, answer.grant_requested_us = message.command_level, int(message.grant_requested * 1e6)
+            answer.cannot_write, answer.clock_ms = message.cannot_write, message.clock_ms
         case messages.VoteRequest():
             to.vote_request.CopyFrom(
                 raft_pb2.VoteRequest(
@@ -71,19 +65,6 @@ def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
         case _:
             assert_never(message)
     return to
-
-
-_last_made: tuple[Sequence[Entry], Sequence[raft_pb2.LogEntry]] = ((), ())
-
-
-def _entries_to_proto(entries: Sequence[Entry]) -> Sequence[raft_pb2.LogEntry]:
-    """Converts entries. The result is cached, since the same entries are sent to each peer in turn."""
-    global _last_made
-    if entries is not _last_made[0]:
-        make = raft_pb2.LogEntry
-        made = [make(index=e.index, term=e.term, kind=_KIND[e.kind], time_ns=e.time_ns, data=e.data) for e in entries]
-        _last_made = (entries, made)
-    return _last_made[1]
 
 
 def message_from_proto(message: raft_pb2.RaftMessage) -> Message:

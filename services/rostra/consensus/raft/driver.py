@@ -15,7 +15,6 @@ import time
 import uuid
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from random import Random
-from typing import Final
 
 from rostra.common.model.consensus import Committed, TakeEntries
 from rostra.common.model.keys import SMALL_COMMAND_BYTES
@@ -23,7 +22,7 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.telemetry.clock_check import SERVER_PATIENCE_S, ClockCheck
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.events import Event
-from rostra.consensus.core.messages import AppendRequest, Contradiction, Message
+from rostra.consensus.core.messages import Contradiction, Message
 from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
 from rostra.consensus.core.raft import Core, Role
 from rostra.consensus.core.ready import Options, Ready
@@ -47,10 +46,6 @@ from rostra.errors import Busy, NoLeader, NotLeader, NotReady, Timeout, UnknownO
 __all__ = ["Consensus", "Leadership", "Limits", "NoTransport", "Transport"]
 
 log = logging.getLogger("rostra.consensus")
-
-PROMPT_COMMITS_S: Final = 1.0
-"""For this long after a server has forwarded a proposal, it gets entries and commit indexes without delay: it answers its client only when
-its own log shows the commit."""
 
 
 class Consensus:
@@ -104,8 +99,6 @@ class Consensus:
         self._elections = Elections()
         self._leadership = Watched(self._leadership_now())
         self._last_leadership: object = None
-        self._forwarded_at: dict[str, float] = {}
-        """When each server last forwarded a proposal here, by node ID."""
         self._contradiction = ""
 
     # -- start and stop ----------------------------------------------------------------------------------------------
@@ -231,7 +224,7 @@ class Consensus:
         if self._completed:
             number, self._completed = self._completed, 0
             core.persisted(number, now)
-        if now >= self._gathers_until():
+        if self._proposer.is_waiting and now >= self._gathers_until():
             self._proposer.append_all(now)
         self._reads.ask(core, self._clock)
         if now >= core.heartbeat_at:
@@ -249,8 +242,8 @@ class Consensus:
             log.error("dropped a message that contradicts the state of this server", extra={"peer": message.sender.node_id, "reason": text})
 
     def _perform(self, ready: Ready, now: float) -> None:
-        if ready.messages:
-            self._send(ready.messages)
+        for message in ready.messages:
+            self._transport.send(message)
         if ready.write is not None:
             self._write(ready.write, now)
         for peer, meta in ready.snapshots:
@@ -272,22 +265,6 @@ class Consensus:
             self.core.persisted(write.number, now)
             if write.snapshot is not None or self.state_machines.is_snapshot_due:
                 self.wake()  # as the storage thread does after each write
-
-    def _send(self, batch: Sequence[Message]) -> None:
-        by_peer: dict[PeerId, list[Message]] = {}
-        for message in batch:
-            by_peer.setdefault(message.to, []).append(message)
-        now = self._clock()
-        self._forwarded_at = forwarders = {node_id: at for node_id, at in self._forwarded_at.items() if now < at + PROMPT_COMMITS_S}
-        last_index, has_entries = self.core.log.last_index, any(isinstance(each, AppendRequest) and each.entries for each in batch)
-        needed = self.core.needed_to_commit(forwarders) if has_entries else ()
-        for peer, messages in by_peer.items():
-            can_wait = peer.node_id not in forwarders and all(
-                isinstance(each, AppendRequest)
-                and (each.is_notice or (peer not in needed and each.entries and each.entries[-1].index == last_index))
-                for each in messages
-            )
-            self._transport.send(peer, messages, can_wait=can_wait)
 
     def _log(self, event: Event) -> None:
         count_event(event)
@@ -341,9 +318,7 @@ class Consensus:
         size = self._proposer.check(commands)
         if self.core.role is not Role.LEADER:
             return None
-        future = self._proposer.add(commands, size, only_in_term, level)
-        if forwarded_by:
-            self._forwarded_at[forwarded_by] = self._clock()
+        future = self._proposer.add(commands, size, only_in_term, level, forwarded_by)
         self.wake()
         return future
 

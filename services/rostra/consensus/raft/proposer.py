@@ -26,6 +26,7 @@ class _Waiting(Struct):
     size: int
     only_in_term: int
     level: int
+    forwarded_by: str
     future: asyncio.Future[list[Outcome]]
 
 
@@ -66,10 +67,10 @@ class Proposer:
             raise Busy("too many bytes of proposals are waiting")
         return size
 
-    def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int = 1) -> asyncio.Future[list[Outcome]]:
+    def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int, forwarded_by: str) -> asyncio.Future[list[Outcome]]:
         """Adds the commands to the next turn."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Waiting(commands, size, only_in_term, level, future))
+        self._waiting.append(_Waiting(commands, size, only_in_term, level, forwarded_by, future))
         self._waiting_count += len(commands)
         self._waiting_size += size
         return future
@@ -115,6 +116,8 @@ class Proposer:
         for one in accepted:
             self._pending.add(Batch(first, len(one.commands), core.term, one.size, one.future, now))
             first += len(one.commands)
+            if one.forwarded_by:  # that server answers its client only when its own log shows the commit
+                core.hurry(one.forwarded_by, first - 1)
         count = sum([len(one.commands) for one in accepted])
         RAFT.count("raft.apply", count)
         RAFT.set("raft.leader.dispatchNumLogs", count)

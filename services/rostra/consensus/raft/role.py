@@ -18,7 +18,7 @@ from rostra.common.model.servers import server_address
 from rostra.common.rpc.channels import Connector
 from rostra.common.telemetry.metrics import expose_stats
 from rostra.consensus.core.ready import Options
-from rostra.consensus.core.timing import Timing
+from rostra.consensus.core.timing import MAX_DELAY_S, Timing
 from rostra.consensus.peers.peers import AddressBook, Peers
 from rostra.consensus.raft.bootstrap import Bootstrapper, Promises
 from rostra.consensus.raft.driver import Consensus, Limits
@@ -92,7 +92,7 @@ class ConsensusRole:
             snapshots=snapshots,
             timing=settings.timing,
             transport=self._peers,
-            options=Options(trailing_logs=settings.trailing_logs),
+            options=Options(trailing_logs=settings.trailing_logs, max_delay_s=MAX_DELAY_S),
             limits=Limits(
                 snapshot_threshold=settings.snapshot_threshold,
                 snapshot_interval_s=settings.snapshot_interval_s,

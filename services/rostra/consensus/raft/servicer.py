@@ -62,8 +62,8 @@ class RaftServicer(raft_pb2_grpc.RaftServiceServicer):
         async for request in request_iterator:
             delivered = []
             for each in request.batch.messages:
-                if peer_from_proto(each.receiver) != own:
-                    yield raft_pb2.ExchangeResponse(refusal=detail_from_error(_not_us(peer_from_proto(each.receiver), own, peer)))
+                if (to := peer_from_proto(each.receiver)) != own:
+                    yield raft_pb2.ExchangeResponse(refusal=detail_from_error(_not_us(to, own, peer)))
                     continue
                 message = message_from_proto(each)
                 if isinstance(message, AppendRequest):

@@ -144,10 +144,13 @@ class StateMachines(Attachments):
     @property
     def is_snapshot_due(self) -> bool:
         """Whether the size of the log calls for a snapshot that the primary was not asked for yet."""
-        core, unsaved = self.core, self._unsaved_bytes()
+        return self._is_due(self._unsaved_bytes())
+
+    def _is_due(self, unsaved: int) -> bool:
+        core = self.core
         if unsaved < retention.WORTH_BYTES or self._snapshot_wanted_at is not None or not self._may_ask():
             return False
-        return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short())
+        return core.cannot_write or unsaved >= retention.due_bytes(core.options, self._snapshot_bytes, short=self._is_short(unsaved))
 
     def _may_ask(self) -> bool:
         """Whether the last snapshot is dealt with. Until the store names it, the one before it takes room."""
@@ -159,11 +162,12 @@ class StateMachines(Attachments):
         saved = core.log.base_index if core.snapshot is None else core.snapshot.index
         return core.log.bytes_after(saved) - core.log.bytes_after(core.deliverable_index)
 
-    def _is_short(self) -> bool:
-        return self.core.cannot_write or retention.is_short(self._store.room_bytes, self._snapshot_bytes, self._unsaved_bytes())
+    def _is_short(self, unsaved: int) -> bool:
+        return self.core.cannot_write or retention.is_short(self._store.room_bytes, self._snapshot_bytes, unsaved)
 
     def _limit_log(self, now: float) -> None:
-        core, short = self.core, self._is_short()
+        core, unsaved = self.core, self._unsaved_bytes()
+        short = self._is_short(unsaved)
         if self._paused_until is not None and now >= self._paused_until:
             self._paused_until = None
         if short and self._room_made_after is not core.snapshot:
@@ -173,7 +177,7 @@ class StateMachines(Attachments):
         if named is not None and (named, short) != self._discarded_before and self._paused_until is None:
             self._discarded_before = named, short
             self._driver.spawn(self._discard_but(named, keeps_previous=not short), "consensus-discard-snapshots")
-        if self._primary is not None and self.is_snapshot_due:
+        if self._primary is not None and self._is_due(unsaved):
             self._primary.want_snapshot(core.deliverable_index)
             self._snapshot_wanted_at = now
 

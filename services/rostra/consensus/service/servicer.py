@@ -41,7 +41,7 @@ MAX_BATCHES: Final = 256
 """Maximum number of batches of one stream that wait for their outcome. Further ones are not read, so flow control stops the sender."""
 MAX_GROUP: Final = 2048
 """Maximum number of proposals that one message answers. The message stays below its size limit even if every answer is an error."""
-LATE_S: Final = 0.005
+LATE_S: Final = 0.02
 """How long results may wait for which nobody waits."""
 
 

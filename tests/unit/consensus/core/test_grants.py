@@ -216,5 +216,6 @@ def test_a_commit_needs_the_followers_with_a_grant_and_those_that_have_most_of_t
     leader.propose(b"a")
     cluster.deliver()
     quick = {cluster["n4"].id, cluster["n5"].id}
-    assert leader.core.needed_to_commit(()) == {follower.id, *quick}
-    assert leader.core.needed_to_commit({"n3"}) == {follower.id, cluster["n3"].id, cluster["n4"].id}
+    assert set(leader.core.needed_to_commit()) == {follower.id, *quick}
+    leader.core.hurry("n3", leader.core.commit_index + 1)
+    assert set(leader.core.needed_to_commit()) == {follower.id, cluster["n3"].id, cluster["n4"].id}

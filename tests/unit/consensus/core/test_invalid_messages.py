@@ -149,7 +149,7 @@ async def test_made_up_servers_get_answers_up_to_a_number_and_members_always(mon
     monkeypatch.setattr(peers, "_tasks", Tasks())
     for number in range(MAX_LINKS + 10):
         peer = PeerId(f"made up {number}", "s")
-        peers.send(peer, [VoteResponse("cluster", peer, peer, 1, granted=False)])
+        peers.send(VoteResponse("cluster", peer, peer, 1, granted=False))
     assert len(started) == MAX_LINKS
-    peers.send(UNKNOWN, [VoteResponse("cluster", UNKNOWN, UNKNOWN, 1, granted=False)])
+    peers.send(VoteResponse("cluster", UNKNOWN, UNKNOWN, 1, granted=False))
     assert len(started) == MAX_LINKS + 1

@@ -7,12 +7,10 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-import pytest
-
 from rostra.consensus.core.messages import NO_ANSWER, AppendRequest, Message, ReadIndexReply
 from rostra.consensus.core.model import Entry, PeerId
-from rostra.consensus.peers import link as link_module
 from rostra.consensus.peers.link import ExchangeStream, Link, PeerAccess
+from rostra.consensus.peers.wire import MAX_BATCH_BYTES
 from rostra.errors import RostraError
 
 LEADER, PEER = PeerId("n1", "s1"), PeerId("n2", "s2")
@@ -59,61 +57,11 @@ async def first_batch(puts: Callable[[Link], Any]) -> list[Message]:
         return stream.batches[0]
 
 
-async def test_a_notice_that_nobody_waits_for_rides_on_the_next_append() -> None:
-    def puts(link: Link) -> None:
-        link.put([notice(9)], can_wait=True)
-        link.put([append(9)])
-
-    assert await first_batch(puts) == [append(9)]
+async def test_the_messages_of_a_turn_leave_together_and_in_order() -> None:
+    messages: list[Message] = [notice(9), append(9), ReadIndexReply("c", LEADER, PEER, 3, context=1, index=9)]
+    assert await first_batch(lambda link: [link.put(each) for each in messages]) == messages
 
 
-async def test_a_notice_leaves_by_itself_when_nothing_follows() -> None:
-    assert await first_batch(lambda link: link.put([notice(9)], can_wait=True)) == [notice(9)]
-
-
-async def test_only_the_latest_notice_is_sent() -> None:
-    def puts(link: Link) -> None:
-        for index in (7, 8, 9):
-            link.put([notice(index)], can_wait=True)
-
-    assert await first_batch(puts) == [notice(9)]
-
-
-async def test_an_append_that_knows_less_does_not_stand_for_a_notice() -> None:
-    def puts(link: Link) -> None:
-        link.put([notice(9)], can_wait=True)
-        link.put([append(8)])
-
-    assert await first_batch(puts) == [notice(9), append(8)]
-
-
-async def test_a_reader_s_answer_takes_the_notice_along_and_comes_after_it() -> None:
-    answer = ReadIndexReply("c", LEADER, PEER, 3, context=1, index=9)
-
-    def puts(link: Link) -> None:
-        link.put([notice(9)], can_wait=True)
-        link.put([answer])
-
-    assert await first_batch(puts) == [notice(9), answer]
-
-
-async def test_while_appends_follow_soon_a_notice_waits_for_the_next(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(link_module, "DELAY_S", 0.0)
-    monkeypatch.setattr(link_module, "LONGER_DELAY_S", 3600.0)
-    async with open_link() as (link, stream):
-        for index in (8, 9, 10):
-            link.put([notice(index)], can_wait=True)
-            for _ in range(5 if index > 8 else 0):  # turns of the loop: enough for a notice that waits for nothing
-                await asyncio.sleep(0)
-            link.put([append(index)])
-            await stream.sent.wait()
-            stream.sent.clear()
-        assert stream.batches == [[append(8)], [append(9)], [append(10)]]
-
-
-async def test_a_notice_in_a_hurry_does_not_wait() -> None:
-    async with open_link() as (link, stream):
-        link.put([notice(9)])
-        for _ in range(5):  # turns of the loop, no time
-            await asyncio.sleep(0)
-        assert stream.batches == [[notice(9)]]
+async def test_a_batch_ends_before_its_limit() -> None:
+    large = AppendRequest("c", LEADER, PEER, 3, 7, 9, 3, 9, [Entry(10, 3, 2, 0, bytes(MAX_BATCH_BYTES // 2 - 100))])
+    assert await first_batch(lambda link: [link.put(large) for _ in range(3)]) == [large, large]

@@ -78,7 +78,7 @@ async def world(folder: Path, at_old_address: str) -> AsyncIterator[tuple[Peers,
 
 
 def send(peers: Peers) -> bool:
-    peers.send(PEER, [TimeoutNow("cluster", OWN, PEER, 1)])
+    peers.send(TimeoutNow("cluster", OWN, PEER, 1))
     return True
 
 

@@ -15,10 +15,10 @@ from rostra.common.model.consensus import Committed
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.consensus import configuration_from_proto, configuration_to_proto
 from rostra.common.rpc.until_first_ends import run_until_first_ends
-from rostra.consensus.core.messages import AppendRequest, Message
+from rostra.consensus.core.messages import Message
 from rostra.consensus.core.model import ChangeAction, EntryKind, Member, PeerId, ReadMode, SnapshotMeta, Suffrage
 from rostra.consensus.core.ready import Options
-from rostra.consensus.core.timing import Timing
+from rostra.consensus.core.timing import MAX_DELAY_S, Timing
 from rostra.consensus.peers.wire import message_from_proto, message_to_proto
 from rostra.consensus.raft.driver import Consensus, Leadership, Limits
 from rostra.consensus.raft.membership import RaftMembership
@@ -52,7 +52,6 @@ class Network:
         self.links: dict[PeerId, Link] = {}
         self.tasks: dict[PeerId, asyncio.Task[None]] = {}
         self.cut: set[PeerId] = set()
-        self.sent: list[tuple[Sequence[Message], bool]] = []
 
     def parts(self, name: str) -> dict[str, Any]:
         return {"store": DiskStore(self.folder / name / "raft"), "snapshots": FileSnapshots(self.folder / name / "snapshots")}
@@ -102,11 +101,10 @@ class Link:
     def leader_changed(self, leader: PeerId) -> None:
         self.leaders.append(leader)
 
-    def send(self, peer: PeerId, batch: Sequence[Message], *, can_wait: bool = False) -> None:
-        self._network.sent.append((batch, can_wait))
-        server = self._network.reach(self.own, peer)
+    def send(self, message: Message) -> None:
+        server = self._network.reach(self.own, message.to)
         if server is not None:
-            asyncio.get_running_loop().call_soon(server.deliver, [message_from_proto(message_to_proto(each)) for each in batch])
+            asyncio.get_running_loop().call_soon(server.deliver, [message_from_proto(message_to_proto(message))])
 
     async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:
         server = self._network.reach(self.own, peer)
@@ -129,7 +127,9 @@ class Link:
 @contextlib.asynccontextmanager
 async def cluster(folder: Path, limits: Limits | None = None) -> AsyncIterator[tuple[Network, list[Consensus]]]:
     # A primary state machine is attached to none of them unless a test does it: leaders must not hand over for that.
-    network = Network(folder, Options(trailing_logs=5), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05))
+    network = Network(
+        folder, Options(trailing_logs=5, max_delay_s=MAX_DELAY_S), limits or Limits(primary_grace_s=math.inf, snapshot_interval_s=0.05)
+    )
     servers = [network.start(name) for name in ("n1", "n2", "n3")]
     first = servers[0].bootstrap(members=[Member(server.core.id, Suffrage.VOTER, server.core.id.node_id) for server in servers])
     assert first
@@ -200,53 +200,12 @@ async def test_a_follower_forwards_proposals_and_answers_reads(tmp_path: Path) -
             await follower.propose([b"a"], forwarded_by="n9")
 
 
-def waits(network: Network, peer: Consensus, *, notice: bool) -> set[bool]:
-    """Whether notices of the commit index to that server, or entries, may wait. Batches with a heartbeat are left out: they never wait."""
-    return {
-        can_wait
-        for batch, can_wait in network.sent
-        if all(each.is_notice or each.entries for each in batch if isinstance(each, AppendRequest))
-        for each in batch
-        if isinstance(each, AppendRequest) and each.to == peer.core.id and (each.is_notice if notice else each.entries)
-    }
-
-
-async def test_a_follower_hears_at_once_of_a_commit_that_it_waits_for(tmp_path: Path) -> None:
+async def test_the_leader_hurries_for_the_follower_that_forwarded_a_write(tmp_path: Path) -> None:
     async with cluster(tmp_path) as (network, servers):
         leader = await leader_of(network)
         follower, third = (server for server in servers if server is not leader)
-        await follower.read_index(ReadMode.QUORUM)
-        network.sent.clear()
-        for own in (b"b", b"c"):
-            await leader.propose([own])
-        assert waits(network, follower, notice=True) <= {True}
-        network.sent.clear()
-        while not waits(network, follower, notice=True):  # on a busy machine, a heartbeat may be due and say it first
-            (index,) = places(await follower.propose([b"a"]))
-            assert (await applied_commands(follower, index))[-1] == b"a"
-        assert waits(network, follower, notice=True) == {False}
-        assert waits(network, third, notice=True) <= {True}
-
-
-async def test_only_as_many_followers_as_a_commit_needs_get_entries_at_once(tmp_path: Path) -> None:
-    """The follower that forwards is one of them."""
-    async with cluster(tmp_path) as (network, servers):
-        term, found = 0, []
-        # A busy machine may elect another leader meanwhile, or send a heartbeat with the entries.
-        while any(server.core.term != term for server in servers) or not found or not all(needed for needed, _ in found):
-            leader = await leader_of(network)
-            term, found = leader.core.term, []
-            others = [server for server in servers if server is not leader]
-            await leader.propose([b"a"])
-            for follower, third in (others, others[::-1]):
-                await follower.propose([b"b"])
-                network.sent.clear()
-                await follower.propose([b"c"])
-                found.append((waits(network, follower, notice=False), waits(network, third, notice=False)))
-                leader._forwarded_at.clear()  # as after a second
-        for needed, other in found:
-            assert needed == {False}
-            assert other <= {True}
+        (_, index) = places(await leader.propose([b"a", b"b"], forwarded_by=follower.core.id.node_id))
+        assert [leader.core.progress[each.core.id].awaited_index for each in (follower, third)] == [index, 0]
 
 
 async def test_a_reader_that_gives_up_early_does_not_take_the_answer_from_those_who_wait(tmp_path: Path) -> None:
