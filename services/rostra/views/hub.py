@@ -62,7 +62,7 @@ from rostra.views.upstreams import Upstream, Upstreams
 from rostra.views.view import View
 from rostra.views.waiting_readers import WaitingReaders
 from rostra.views.watch_driver import WatchDriver
-from rostra.views.write_driver import AppliedWrite, WriteDriver
+from rostra.views.write_driver import WriteDriver
 
 FIRST_SNAPSHOT_S: Final = 1.0
 """How long a stale read waits for a topic that the hub has never had."""
@@ -148,8 +148,6 @@ class Hub:
             LIVE_TOPICS.set_function(lambda: self._subscriptions.live_count)
             for name, of_keys in (("keys", True), ("catalog", False)):
                 BYTES.labels(name).set_function(partial(self._subscriptions.size, of_keys=of_keys))
-        self._watch_told = False
-        """``AppliedWrite.watch_told`` of the last write."""
 
     async def run(self) -> None:
         """Runs the streams until cancelled. Then all waiting calls raise ``NotReady``."""
@@ -277,25 +275,24 @@ class Hub:
 
     async def write(self, command: Command, *, request_id: bytes = b"", timeout_s: float | None = None) -> int:
         try:
-            applied = await self._write(command, request_id or os.urandom(16), self._hold_s if timeout_s is None else timeout_s)
+            index = await self._write(command, request_id or os.urandom(16), self._hold_s if timeout_s is None else timeout_s)
         except RostraError as error:
             count_request(error)
             raise
         count_request()
-        if not self.shows(applied.index):
-            await self._show(applied.index, comes_soon=applied.watch_told or self._watch_driver.is_near)
-        return applied.index
+        if not self.shows(index):
+            await self.show(index)
+        return index
 
-    async def _show(self, index: int, *, comes_soon: bool) -> None:
+    async def show(self, index: int) -> None:
         if self._watch_driver.is_near:
             for _ in range(NEAR_TURNS):
                 await asyncio.sleep(0)
                 if self.shows(index):
                     return
-        if comes_soon:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(WORD_S):
-                    await self._watch_driver.applied.wait_for(index)
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(WORD_S):
+                await self._watch_driver.applied.wait_for(index)
         await self.caught_up(index, timeout_s=CATCH_UP_S)
 
     def write_soon(self, command: Command, tell: Callable[[Outcome], None]) -> bool:
@@ -313,14 +310,9 @@ class Hub:
         if self._near is not None and not self.callers.refusal:
             return self._near.write_soon(command, tell)
 
-        def told(ticket: asyncio.Future[AppliedWrite]) -> None:
+        def told(ticket: asyncio.Future[int]) -> None:
             error = ticket.exception()
-            if isinstance(error, RostraError):
-                tell(error)
-            else:
-                applied = ticket.result()
-                self._watch_told = applied.watch_told
-                tell(applied.index)
+            tell(error if isinstance(error, RostraError) else ticket.result())
 
         self._write_driver.write_soon(prepare_write(command, os.urandom(16)), self._hold_s, told)
         return True
@@ -332,15 +324,12 @@ class Hub:
             driver.update_applied()
         return driver.applied.index >= index
 
-    async def show(self, index: int) -> None:
-        await self._show(index, comes_soon=self._watch_told or self._watch_driver.is_near)
-
-    async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> AppliedWrite:
+    async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> int:
         clock = asyncio.get_running_loop().time
         deadline = clock() + timeout_s
         if self._near is not None and not self.callers.refusal:
             try:
-                return AppliedWrite(await self._near.write(command, request_id=request_id, timeout_s=timeout_s))
+                return await self._near.write(command, request_id=request_id, timeout_s=timeout_s)
             except NoLeader:
                 pass  # nothing was done; the stream tries again while there is time
         return await self._write_driver.write(prepare_write(command, request_id), deadline - clock())

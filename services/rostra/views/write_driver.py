@@ -11,8 +11,6 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from msgspec import Struct
-
 from rostra.common.model.commands import EncodedCommand
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, NumberedWrite, WriteStream
 from rostra.common.role_clients.messages import WriteResult
@@ -31,15 +29,8 @@ from rostra.views.writes import Decided, PendingWrite, Writes
 
 log = logging.getLogger("rostra.views")
 
-
-class AppliedWrite(Struct, frozen=True):
-    """The index at which a write was applied. ``watch_told``: the server will send a progress message when the views have reached it."""
-
-    index: int
-    watch_told: bool = False
-
-
-WriteFuture = asyncio.Future[AppliedWrite]
+WriteFuture = asyncio.Future[int]
+"""Gets the index at which a write was applied."""
 
 
 class WriteDriver:
@@ -56,8 +47,8 @@ class WriteDriver:
         self.on_hello: Callable[[WriteStream], None] = lambda stream: None
         """Called before a stream is used. Raises if it must not be."""
 
-    async def write(self, prepared: EncodedCommand, timeout_s: float) -> AppliedWrite:
-        """Sends a write, and returns when it was applied."""
+    async def write(self, prepared: EncodedCommand, timeout_s: float) -> int:
+        """Sends a write, and returns its index when it was applied."""
         pending = self._begin(prepared, timeout_s)
         try:
             return await pending.future
@@ -174,4 +165,4 @@ def _resolve(decided: Decided[WriteFuture]) -> None:
     if decided.error is not None:
         decided.future.set_exception(decided.error)
     else:
-        decided.future.set_result(AppliedWrite(decided.index, decided.watch_told))
+        decided.future.set_result(decided.index)

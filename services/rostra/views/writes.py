@@ -73,12 +73,11 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
 
 
 class Decided(Struct, Generic[T], frozen=True):
-    """The final result of a write. ``watch_told`` is that of ``WriteResult``."""
+    """The final result of a write."""
 
     future: T
     index: int
     error: RostraError | None
-    watch_told: bool = False
 
 
 class Writes(Generic[P, T]):
@@ -138,7 +137,7 @@ class Writes(Generic[P, T]):
             self._queue_again([write])
             return write
         write.state = WriteState.FORGOTTEN
-        return Decided(write.future, result.index, error, result.watch_told)
+        return Decided(write.future, result.index, error)
 
     def lost(self) -> None:
         """Takes the loss of the stream. Writes in flight may have been applied; they are sent again before all others."""
