@@ -26,7 +26,7 @@ from rostra.common.model.consensus import Committed
 from rostra.common.model.key_rules import find_errors
 from rostra.common.model.keys import Transaction, TransactionResult
 from rostra.common.model.older_forms import older_form
-from rostra.common.role_clients.consensus import ConsensusClient, Proposal, ProposalResult, ProposeStream
+from rostra.common.role_clients.consensus import ConsensusClient, Proposal, ProposeStream
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.deadlines import Deadlines
 from rostra.common.rpc.until_first_ends import run_until_first_ends
@@ -289,7 +289,7 @@ class CommandWriter:
     async def _receive(self, stream: ProposeStream) -> None:
         while True:
             for result in await stream.receive():
-                self._take(result)
+                self._take(result.sequence, result.error)
 
     async def _send(self, stream: ProposeStream) -> None:
         while True:
@@ -326,7 +326,7 @@ class CommandWriter:
 
     def _take_outcomes(self, sequences: Sequence[int], outcomes: Sequence[Committed | RostraError]) -> None:
         for sequence, outcome in zip(sequences, outcomes, strict=True):
-            self._take(ProposalResult(sequence, error=outcome if isinstance(outcome, RostraError) else None))
+            self._take(sequence, outcome if isinstance(outcome, RostraError) else None)
 
     def _timeout_s(self, batch: Sequence[_Write]) -> float:
         """One timeout for all keeps the batch together in consensus. Each write has its own deadline here."""
@@ -352,12 +352,12 @@ class CommandWriter:
             size += len(write.encoded.data)
         return batch
 
-    def _take(self, result: ProposalResult) -> None:
+    def _take(self, sequence: int, error: RostraError | None) -> None:
         """Handles the answer to one proposal. A committed write completes when it is applied; another one fails or is proposed again."""
-        write = self._by_sequence.pop(result.sequence, None)
-        if write is None or write.sequence != result.sequence:
+        write = self._by_sequence.pop(sequence, None)
+        if write is None or write.sequence != sequence:
             return
-        match result.error:
+        match error:
             case None:
                 write.uncertain = True  # it will be applied, but its outcome is not known yet
             case UnknownOutcome() if not write.only_in_term:
@@ -366,10 +366,10 @@ class CommandWriter:
             case NotLeader() | NotReady() if not write.only_in_term:
                 write.sent = False
                 self._try_again(write)
-            case Unsupported() if self._take_older_form(write, result.error):
+            case Unsupported() if self._take_older_form(write, error):
                 write.sent = False
                 self._enqueue(write)
-            case error:
+            case _:
                 write.sent = False
                 self._fail(write, _final_error(write, error))
 

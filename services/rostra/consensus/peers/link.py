@@ -6,7 +6,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
 from grpc import aio
@@ -33,6 +33,8 @@ _DROPPED = Counter("rostra_consensus_dropped_messages_total", "Messages to a pee
 class PeerAccess(Protocol):
     """What is needed to connect to a peer, repeatedly. ``Peers`` provides it."""
 
+    lost: Callable[[PeerId], None]
+
     def channel(self, peer: PeerId) -> aio.Channel | None: ...
 
     def address(self, peer: PeerId) -> str: ...
@@ -40,8 +42,6 @@ class PeerAccess(Protocol):
     def hello(self) -> common_pb2.Hello: ...
 
     def pause_s(self, failures: int) -> float: ...
-
-    def lost(self, peer: PeerId) -> None: ...
 
 
 class PeerStream(BidiStream[Request, Response]):

@@ -88,7 +88,8 @@ class Peers:
         self.own = own
         self.rng = rng
         self.cluster_id: Callable[[], str] = lambda: ""
-        self.unreachable: Callable[[PeerId], None] = lambda _: None
+        self.lost: Callable[[PeerId], None] = lambda _: None
+        """Called when messages in flight to a peer were lost."""
         self.by_gossip: Callable[[], Iterable[str]] = tuple
         """The node IDs of the servers that gossip shows. A server that is new, or lags, does not have its leader in the configuration."""
         self.tickets = Tickets()
@@ -240,10 +241,6 @@ class Peers:
     def address(self, peer: PeerId) -> str:
         """The address of the peer, or empty."""
         return self.book.find(peer)
-
-    def lost(self, peer: PeerId) -> None:
-        """Messages in flight to the peer were lost."""
-        self.unreachable(peer)
 
     def hello(self) -> common_pb2.Hello:
         """The Hello of this server."""

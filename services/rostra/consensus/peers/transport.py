@@ -16,8 +16,7 @@ class Transport(Protocol):
     """Messages may be lost, duplicated and reordered: the protocol repeats them where necessary."""
 
     def send(self, message: Message) -> None:
-        """Sends a message after the earlier ones for its peer, or drops it. Never blocks. Calls ``Consensus.unreachable`` if the connection
-        breaks."""
+        """Sends a message after the earlier ones, or drops it. Never blocks. Calls ``Core.unreachable`` if the connection breaks."""
         ...
 
     async def send_snapshot(self, peer: PeerId, meta: SnapshotMeta, term: int, snapshots: SnapshotStore) -> bool:

@@ -279,10 +279,6 @@ class Consensus:
             del self._inbox[self._limits.max_inbox :]
         self.wake()
 
-    def unreachable(self, peer: PeerId) -> None:
-        """The connection to a peer broke: messages in flight count as lost."""
-        self.core.unreachable(peer)
-
     # -- proposals ---------------------------------------------------------------------------------------------------
 
     async def propose(
@@ -477,11 +473,6 @@ class Consensus:
             return 0.0
         return max(0.0, (self.core.clock.time_ns(self._clock()) - oldest_ns) / 1e9)
 
-    @property
-    def applied_index(self) -> int:
-        """As ``StateMachines.applied_index``."""
-        return self.state_machines.applied_index
-
     def bootstrap(self, *, members: Sequence[Member] = (), node_name: str = "", address: str = "") -> str:
         """Starts a new cluster on an empty store, with ``members`` or with this server alone. Returns the cluster ID."""
         if not members:
@@ -528,7 +519,7 @@ class Consensus:
 
     def stats(self) -> dict[str, str]:
         """The ``raft`` block of ``rostra info``."""
-        stats = report.stats_of(self.core, self.applied_index, self._clock())
+        stats = report.stats_of(self.core, self.state_machines.applied_index, self._clock())
         if self._full is not None:
             stats["disk_full"] = "true"
         if self.state_machines.stalls.stalled is LOG_WRITE:

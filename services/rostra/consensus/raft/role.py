@@ -101,7 +101,7 @@ class ConsensusRole:
             random=rng,
         )
         self._peers.cluster_id = lambda: self.consensus.core.cluster_id
-        self._peers.unreachable = self.consensus.unreachable
+        self._peers.lost = self.consensus.core.unreachable
         self._servers = Servers(gossip, identity, book, rng)
         self._peers.by_gossip = self._servers.node_ids
         self.ticket_check = self._peers.ticket_check
@@ -160,7 +160,7 @@ class ConsensusRole:
     async def _watch_contact(self) -> None:
         """Supplies Consul's metrics about replication and about the last contact with a quorum."""
         consensus, core = self.consensus, self.consensus.core
-        RAFT.watch("raft.applied_index", lambda: float(consensus.applied_index))
+        RAFT.watch("raft.applied_index", lambda: float(consensus.state_machines.applied_index))
         RAFT.watch("raft.last_index", lambda: float(core.log.last_index))
         RAFT.watch("raft.peers", lambda: float(len(core.configuration.members)))
         RAFT.watch("raft.leader.oldestLogAge", lambda: consensus.oldest_entry_age_s() * 1000)

@@ -20,11 +20,6 @@ class Answers(Generic[T]):
         self._done: asyncio.Queue[T | None] = asyncio.Queue()
         self._tasks = StreamTasks()
 
-    async def work(self, job: Coroutine[Any, Any, T]) -> None:
-        """Starts ``job``. Waits while ``limit`` requests are in progress."""
-        await self.begin()
-        self.start(job)
-
     async def begin(self) -> None:
         """Begins a request. Waits while ``limit`` requests are in progress."""
         await self._slots.acquire()

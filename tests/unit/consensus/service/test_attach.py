@@ -68,7 +68,7 @@ async def test_reports_between_the_pieces_of_a_snapshot_make_room_for_more_entri
         await stream.send_snapshot_data(5, b"last", last=True)
         await until(lambda: core.snapshot is not None)
         assert core.snapshot.index == start
-        assert consensus.applied_index == end
+        assert consensus.state_machines.applied_index == end
 
 
 async def test_a_snapshot_whose_stream_ends_before_its_last_piece_is_not_kept() -> None:
