@@ -193,7 +193,7 @@ class Consensus:
         if deadline == math.inf:
             return
         when = loop.time() + max(0.0, deadline - self._clock())
-        if self._timer is None or self._timer.when() > when + 0.0005:
+        if self._timer is None or abs(self._timer.when() - when) > 0.0005:
             if self._timer is not None:
                 self._timer.cancel()
             self._timer = loop.call_at(when, self._on_timer)
@@ -444,11 +444,6 @@ class Consensus:
     def watch_leadership(self) -> AsyncIterator[Leadership]:
         """The current leader, then each new one. A slow reader may miss changes in between, but never the last one."""
         return self._leadership.changes()
-
-    @property
-    def is_ready(self) -> bool:
-        """Whether a leader is known, so that requests can be answered."""
-        return self._leadership.value.leader is not None
 
     @property
     def last_contact_s(self) -> float:

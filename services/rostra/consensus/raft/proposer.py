@@ -50,18 +50,13 @@ class Proposer:
         """Whether there are proposals to append to the log."""
         return bool(self._waiting)
 
-    @property
-    def queued(self) -> int:
-        """The number of proposals that are not decided yet."""
-        return self._waiting_count + self._pending.count
-
     def check(self, commands: Sequence[bytes]) -> int:
         """Returns the size of the commands. Raises ``BadRequest`` if one is too large, and ``Busy`` if too many are waiting."""
         lengths = [len(command) for command in commands]
         if not lengths or max(lengths) > self._limits.max_command_bytes:
             raise BadRequest(f"a command may have at most {self._limits.max_command_bytes} bytes", field="data")
         size = sum(lengths)
-        if self.queued + len(lengths) > self._limits.max_pending_proposals:
+        if self._waiting_count + self._pending.count + len(lengths) > self._limits.max_pending_proposals:
             raise Busy("too many proposals are waiting")
         if self._pending.size + self._waiting_size + size > self._limits.max_pending_bytes:
             raise Busy("too many bytes of proposals are waiting")

@@ -124,7 +124,7 @@ class ConsensusRole:
     @property
     def ready(self) -> bool:
         """Whether a leader is known."""
-        return self.consensus.is_ready
+        return self.consensus.leadership.leader is not None
 
     async def start(self) -> None:
         """Starts a new cluster if the store is empty and this server is to start one alone."""

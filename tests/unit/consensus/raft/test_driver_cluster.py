@@ -52,6 +52,7 @@ class Network:
         self.links: dict[PeerId, Link] = {}
         self.tasks: dict[PeerId, asyncio.Task[None]] = {}
         self.cut: set[PeerId] = set()
+        self.sent: list[Message] = []
 
     def parts(self, name: str) -> dict[str, Any]:
         return {"store": DiskStore(self.folder / name / "raft"), "snapshots": FileSnapshots(self.folder / name / "snapshots")}
@@ -102,6 +103,7 @@ class Link:
         self.leaders.append(leader)
 
     def send(self, message: Message) -> None:
+        self._network.sent.append(message)
         server = self._network.reach(self.own, message.to)
         if server is not None:
             asyncio.get_running_loop().call_soon(server.deliver, [message_from_proto(message_to_proto(message))])

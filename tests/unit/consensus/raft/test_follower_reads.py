@@ -20,7 +20,7 @@ async def test_a_read_that_is_given_up_is_forgotten(tmp_path: Path) -> None:
         network.sent.clear()
         reading = asyncio.create_task(follower.read_index(ReadMode.LEASE))
         async with asyncio.timeout(30):
-            while ReadIndexQuery not in [type(each) for batch, _ in network.sent for each in batch]:  # noqa: ASYNC110 - the driver needs some turns
+            while ReadIndexQuery not in map(type, network.sent):  # noqa: ASYNC110 - the driver needs some turns
                 await asyncio.sleep(0)
         reading.cancel()
         await asyncio.wait([reading])
