@@ -1171,8 +1171,7 @@ class Core:
         if self._grants.answered(response.sender, requested, response.round, now):
             self._advance_commit(now)
         self._heartbeat_at = min(self._heartbeat_at, now + self._grants.renewal_s)
-        if self._reads.awaits_round:
-            self._confirm_reads()
+        self._confirm_reads()
 
     def _step_back(self, response: messages.AppendResponse, progress: Progress) -> None:
         """Finds the place where the two logs may agree: the leader's last entry of the follower's conflicting term, if it has one."""
