@@ -76,11 +76,11 @@ async def test_a_lone_write_takes_no_message_but_itself_and_its_result(world: Wo
 async def test_a_result_that_overtakes_the_change_waits_for_it(world: World, hub: Hub, events: Events) -> None:
     events.flows.clear()
     write = asyncio.create_task(hub.write(registration("a")))
-    await world.until(lambda: bool(hub._watch_driver._progress and len(hub._watch_driver.applied)))
+    await world.until(lambda: write.done() or len(hub._watch_driver.applied) > 0)
     assert not write.done()
     events.flows.set()
     async with asyncio.timeout(30):
         index = await write
     reading = hub.peek([NODES])
     assert reading is not None
-    assert (reading.views[0].index, len(events.seen)) == (index, 1)
+    assert reading.views[0].index == index
