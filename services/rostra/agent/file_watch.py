@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.config.settings import Settings
+from rostra.agent.process import Part
 
 LOOK_S: Final = 1.0
 
@@ -37,7 +38,7 @@ def stamps_of(files: Iterable[Path]) -> Stamps:
     return found
 
 
-class FileWatch:
+class FileWatch(Part):
     """Looks at the files each second, which works on every file system. It reloads when two looks in a row show the same change, so that
     a half-written file, or a certificate without its new key, is rarely read. After a reload that failed, it waits for the next change."""
 
@@ -48,10 +49,6 @@ class FileWatch:
         self._look = look
         self._reload = reload
         self._loaded: Stamps = {}
-
-    @property
-    def ready(self) -> bool:
-        return True
 
     async def start(self) -> None:
         self._loaded = await self._look()
@@ -64,9 +61,3 @@ class FileWatch:
             if last == before != self._loaded:
                 self._loaded = last
                 await self._reload()
-
-    async def stop(self) -> None:
-        """Does nothing: there is nothing to close."""
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}

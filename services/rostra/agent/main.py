@@ -15,7 +15,7 @@ import logging
 import socket
 import sys
 import uuid
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -23,12 +23,12 @@ import uvloop
 from msgspec.structs import replace
 
 from rostra.agent.banner import banner
-from rostra.agent.config import Loaded, Settings, load
+from rostra.agent.config import Loaded, load
 from rostra.agent.config.effective import described
 from rostra.agent.config.flags import asks_for_help
 from rostra.agent.config.load import source_files
 from rostra.agent.config.reload import changes
-from rostra.agent.config.settings import AclTokens
+from rostra.agent.control import Control
 from rostra.agent.file_watch import FileWatch, Stamps, certificate_files, stamps_of
 from rostra.agent.folder import DataFolder
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
@@ -134,27 +134,20 @@ class Stoppable(Protocol):
 class _Agent:
     """One agent process, from its configuration to its end."""
 
+    _control: Control
+
     def __init__(self, loaded: Loaded, argv: Sequence[str], role: str | None, manager: Manager) -> None:
         self._loaded = loaded
         self._argv = argv
         self._role = role
         self._tasks: set[asyncio.Future[None]] = set()
         self._manager = manager
-        self._reload_local: Callable[[Settings], Awaitable[None]] | None = None
-        self._prepare_dns: Callable[[Settings], Callable[[], None]] | None = None
-        self._reload_rates: Callable[[Settings], None] = lambda settings: None
-        self._reload_telemetry: Callable[[Settings], None] = lambda settings: None
-        self._reload_gateway: Callable[[Settings], None] | None = None
-        self._prepare_tokens: Callable[[AclTokens], Callable[[], None]] | None = None
-        self._reloaded: Callable[[], None] | None = None
         self._prepare_secrets: Sequence[Callable[[], Callable[[], Sequence[str]]]] = ()
         self._reloading = asyncio.Lock()
-        self._serving = asyncio.Event()
 
     async def run(self) -> int:
         from rostra.agent.assembly import Assembly
         from rostra.agent.compose.composition import compose
-        from rostra.agent.control import Control
         from rostra.agent.tls.certificates import ProcessCertificates
         from rostra.agent.tls.credentials import restrict_grpc
         from rostra.agent.tls.expiry_watch import ExpiryWatch
@@ -181,7 +174,7 @@ class _Agent:
             settings = wiring.use_servers()
         node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
         self._manager.starting()
-        control = Control(
+        control = self._control = Control(
             identity,
             gossip,
             config_json=lambda: described(self._loaded),
@@ -202,15 +195,7 @@ class _Agent:
         if self._manager.listens:
             title = f"{identity.name} in {identity.datacenter}: {', '.join(settings.roles.run)}"
             parts = [*parts, SupervisionPart(self._manager, parts, title)]
-        self._reload_local = control.reload_local
-        self._prepare_dns = control.prepare_dns
-        self._reload_rates = control.reload_rates
-        self._reload_telemetry = control.reload_telemetry
-        self._reload_gateway = control.reload_gateway
-        self._prepare_tokens = control.prepare_tokens
-        self._reloaded = control.reloaded
         self._prepare_secrets = [certificates.prepare, etcd.prepare] if etcd else [certificates.prepare]
-        self._serving = control.node.own.started
         process = Process(parts, doors)
         self._listen_to_signals(control)
         if self._role is None:
@@ -226,7 +211,7 @@ class _Agent:
         self._write_pid_file()
         try:
             with exporting(f"rostra-{self._role}" if self._role else "rostra", identity.name):
-                return await process.run(on_started=self._serving.set)
+                return await process.run(on_started=control.node.own.started.set)
         finally:
             await wiring.close()
             self._remove_pid_file()
@@ -296,7 +281,7 @@ class _Agent:
         return stamps_of([*source_files(self._argv, dict(os.environ)), *certificate_files(self._loaded.settings)])
 
     async def _reload_and_log(self) -> None:
-        await self._serving.wait()  # the roles accept new settings only after they have started
+        await self._control.node.own.started.wait()  # the roles accept new settings only after they have started
         try:
             await self._reload()
         except RostraError as error:
@@ -322,26 +307,26 @@ class _Agent:
         for warning in new.warnings:
             if warning not in self._loaded.warnings:
                 log.warning("%s", warning)
-        found = changes(self._loaded, new)
-        of_local = [path for path in found.reloadable if path in LOCAL_KEYS and self._reload_local is not None]
-        of_dns = [path for path in found.reloadable if path.startswith(DNS_KEYS) and self._prepare_dns is not None]
-        of_gateway = [path for path in found.reloadable if path.startswith(GATEWAY_KEYS) and self._reload_gateway is not None]
-        of_tokens = [path for path in found.reloadable if path.startswith("acl") and self._prepare_tokens is not None]
+        found, control = changes(self._loaded, new), self._control
+        of_local = [path for path in found.reloadable if path in LOCAL_KEYS and control.reload_local is not None]
+        of_dns = [path for path in found.reloadable if path.startswith(DNS_KEYS) and control.prepare_dns is not None]
+        of_gateway = [path for path in found.reloadable if path.startswith(GATEWAY_KEYS) and control.reload_gateway is not None]
+        of_tokens = [path for path in found.reloadable if path.startswith("acl") and control.prepare_tokens is not None]
         applied = [path for path in found.reloadable if path == "log_level" or path in (*of_local, *of_dns, *of_gateway, *of_tokens)]
         applied += [path for path in found.reloadable if path.startswith((*RATE_KEYS, "telemetry.")) and path not in applied]
         take_secrets = [prepare() for prepare in self._prepare_secrets]
-        take_dns = self._prepare_dns(new.settings) if self._prepare_dns is not None and of_dns else None
-        take_tokens = self._prepare_tokens(new.settings.acl.tokens) if self._prepare_tokens is not None else None
-        if self._reload_local is not None:  # even if the files are unchanged: their definitions replace changes made over the API
-            await self._reload_local(new.settings)
+        take_dns = control.prepare_dns(new.settings) if control.prepare_dns is not None and of_dns else None
+        take_tokens = control.prepare_tokens(new.settings.acl.tokens) if control.prepare_tokens is not None else None
+        if control.reload_local is not None:  # even if the files are unchanged: their definitions replace changes made over the API
+            await control.reload_local(new.settings)
         if take_tokens is not None:
             take_tokens()
         if take_dns is not None:
             take_dns()
-        self._reload_rates(new.settings)
-        self._reload_telemetry(new.settings)
-        if self._reload_gateway is not None and of_gateway:
-            self._reload_gateway(new.settings)
+        control.reload_rates(new.settings)
+        control.reload_telemetry(new.settings)
+        if control.reload_gateway is not None and of_gateway:
+            control.reload_gateway(new.settings)
         if "log_level" in applied:
             logging.getLogger("rostra").setLevel(logs.LEVELS[new.settings.logs.level])
             for handler in logging.getLogger("rostra").handlers:
@@ -352,8 +337,8 @@ class _Agent:
             values={**self._loaded.values, **{path: new.values[path] for path in applied}},
             origins={**self._loaded.origins, **{path: new.origins[path] for path in applied if path in new.origins}},
         )
-        if self._reloaded is not None and of_dns:
-            self._reloaded()
+        if control.reloaded is not None and of_dns:
+            control.reloaded()
         applied += [section for take in take_secrets for section in take()]
         of_roles = [path for path in found.reloadable if path in LOCAL_KEYS or path.startswith((*DNS_KEYS, *GATEWAY_KEYS))]
         return applied, [path for path in (*found.reloadable, *found.refused) if path not in (*applied, *of_roles)]

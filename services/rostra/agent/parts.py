@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from rostra.agent.process import Part
 from rostra.errors import RostraError
 
 if TYPE_CHECKING:
@@ -12,7 +13,7 @@ if TYPE_CHECKING:
     from rostra.views.hub import Hub
 
 
-class ViewsPart:
+class ViewsPart(Part):
     """Runs the hub."""
 
     name = "views"
@@ -24,21 +25,15 @@ class ViewsPart:
     def ready(self) -> bool:
         return self._hub.ready
 
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
-
     async def run(self) -> None:
         await self._hub.run()
         raise RostraError("the views ended unexpectedly")
-
-    async def stop(self) -> None:
-        """Does nothing: there is nothing to close."""
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return self._hub.stats()
 
 
-class ServersPart:
+class ServersPart(Part):
     """Runs a client agent's search for servers."""
 
     name = "servers"
@@ -50,14 +45,8 @@ class ServersPart:
     def ready(self) -> bool:
         return bool(self._servers.candidates())
 
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
-
     async def run(self) -> None:
         await self._servers.run()
-
-    async def stop(self) -> None:
-        """Does nothing: the channels close with the process."""
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"consul": {"known_servers": str(len(self._servers.candidates()))}}

@@ -54,6 +54,23 @@ class Role(Protocol):
         ...
 
 
+class Part:
+    """A ``Role`` that by default is always ready, opens and closes nothing, and has no numbers."""
+
+    @property
+    def ready(self) -> bool:
+        return True
+
+    async def start(self) -> None:
+        pass
+
+    async def stop(self) -> None:
+        pass
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {}
+
+
 class Door(Protocol):
     """A listener that is open while the roles run."""
 

@@ -16,10 +16,10 @@ import os
 import socket
 import threading
 import time
-from collections.abc import Mapping, MutableMapping, Sequence
+from collections.abc import MutableMapping, Sequence
 from typing import Final
 
-from rostra.agent.process import Role
+from rostra.agent.process import Part, Role
 
 log = logging.getLogger("rostra.agent")
 
@@ -150,7 +150,7 @@ class Manager:
         return True
 
 
-class SupervisionPart:
+class SupervisionPart(Part):
     """Reports the state of the other parts to the service manager. It must be the last part: it then stops first, and reports the stop
     before the others end. ``title`` names the node and its roles."""
 
@@ -160,13 +160,6 @@ class SupervisionPart:
         self._manager = manager
         self._parts = tuple(parts)
         self._title = title
-
-    @property
-    def ready(self) -> bool:
-        return True
-
-    async def start(self) -> None:
-        """Does nothing: the doors are still closed."""
 
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
@@ -187,6 +180,3 @@ class SupervisionPart:
 
     async def stop(self) -> None:
         self._manager.stopping()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}

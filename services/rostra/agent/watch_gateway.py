@@ -4,21 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import importlib
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rostra.agent.process import Role
+from rostra.agent.process import Part, Role
 
 if TYPE_CHECKING:
     from rostra.gateway.role import GatewayRole
 
 
-class WatchGateway:
+class WatchGateway(Part):
     """A part that builds the gateway at the first query, so that a process without watches does not load its modules. ``needs`` is a part
     that only the gateway uses."""
 
     name = "gateway of watches"
-    ready = True
 
     def __init__(self, build: Callable[[], GatewayRole], needs: Role | None) -> None:
         self._build = build
@@ -33,9 +32,6 @@ class WatchGateway:
         self._built.set()
         return await self._gateway.connect()
 
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
-
     async def run(self) -> None:
         await self._built.wait()
         await (self._needs.run() if self._needs is not None else asyncio.Event().wait())
@@ -43,6 +39,3 @@ class WatchGateway:
     async def stop(self) -> None:
         if self._gateway is not None:
             await self._gateway.stop()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}

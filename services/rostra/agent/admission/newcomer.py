@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
 from ssl import PEM_FOOTER, SSLContext
 from typing import Final
@@ -14,6 +14,7 @@ from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.servers import admission_addresses
 from rostra.agent.config import Settings
+from rostra.agent.process import Part
 from rostra.agent.tls.authority import fingerprint, first_certificate
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
@@ -95,13 +96,12 @@ class Newcomer:
             raise RostraError(f"{self._flag}: the invitation expired on {ended}, and no server answers: {reasons[0]}")
 
 
-class LateAdmission:
+class LateAdmission(Part):
     """A part of the process with consensus, on a server that has started with the secrets of ``cluster.json``. The cluster may have been
     out of reach only. So the server goes on looking until it has a log. Once admitted, it gets the present secrets like any member that
     was off."""
 
     name = "admission"
-    ready = True
 
     def __init__(self, settings: Settings, has_log: Callable[[], bool]) -> None:
         keys = NodeKeys(settings)
@@ -112,9 +112,6 @@ class LateAdmission:
         self._request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
         self._has_log = has_log
 
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
-
     async def run(self) -> None:
         """Raises ``RostraError`` if the cluster refuses this server."""
         while not self._has_log():
@@ -123,12 +120,6 @@ class LateAdmission:
                 break
             await asyncio.sleep(TRY_AGAIN_S)
         await asyncio.Event().wait()
-
-    async def stop(self) -> None:
-        """Does nothing: there is nothing to close."""
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
 
 async def any_server(settings: Settings) -> str:

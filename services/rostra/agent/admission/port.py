@@ -7,7 +7,7 @@ import collections
 import logging
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -15,6 +15,7 @@ import msgspec
 from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import ANSWER_S, MAX_LINE_BYTES, Answer, Request
+from rostra.agent.process import Part
 from rostra.common.listening import bind_port
 
 log = logging.getLogger("rostra.agent")
@@ -29,11 +30,10 @@ PAUSE_S: Final = 0.01
 _DROPPED: Final = Counter("rostra_admission_dropped", "Connections to the admission port that ended without an answer", ["reason"])
 
 
-class AdmissionPort:
+class AdmissionPort(Part):
     """A part of the process. ``answer`` gets each request with the caller's host."""
 
     name = "admission port"
-    ready = True
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext, answer: Callable[[Request, str], Awaitable[Answer]]) -> None:
         self._host = host
@@ -69,9 +69,6 @@ class AdmissionPort:
     async def stop(self) -> None:
         if self._listener is not None:
             self._listener.close()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def _serve(self, connection: socket.socket, host: str) -> None:
         reader = asyncio.StreamReader(MAX_LINE_BYTES)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,6 +19,7 @@ from rostra.agent.admission.report_times import LONGEST_PAUSE_S
 from rostra.agent.admission.reporter import RENEWALS, Failures, Reporter, note_renewal
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
+from rostra.agent.process import Part
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
@@ -39,11 +40,10 @@ log = logging.getLogger("rostra.agent")
 MAX_SERVERS: Final = 7
 
 
-class Renewal:
+class Renewal(Part):
     """A part of a process. ``gossip`` is None unless that role runs here. ``token`` returns the secret of the agent's token."""
 
     name = "renewal"
-    ready = True
 
     def __init__(
         self,
@@ -94,12 +94,6 @@ class Renewal:
                 if self._reporter is not None:
                     self._reporter.look(self._servers.values(), len(self._members))
                 await asyncio.sleep(LOOK_S)
-
-    async def stop(self) -> None:
-        """Does nothing: there is nothing to close."""
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     def _follow_files(self) -> None:
         stamps = stamps_of([self._keys.folder.certificate, self._keys.folder.authority, self._keys.folder.client_authorities])

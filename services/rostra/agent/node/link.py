@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from typing import Any, Final
 
 from grpc import aio
 
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import SILENT_LOOKS
+from rostra.agent.process import Part
 from rostra.common.model.processes import ProcessState
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.common.rpc.stream_tasks import StreamTasks, write_all
@@ -29,11 +30,10 @@ GOODBYE_S: Final = 1.0
 MAX_UNSENT: Final = 64
 
 
-class Link:
+class Link(Part):
     """A part of a process without gossip. It starts first, so that the roles have the node's tokens, and stops last."""
 
     name = "link"
-    ready = True
 
     def __init__(self, own: OwnProcess, gossip: aio.Channel) -> None:
         self._own = own
@@ -74,9 +74,6 @@ class Link:
             await asyncio.wait([self._task], timeout=GOODBYE_S)
         self._task.cancel()
         await asyncio.wait([self._task])
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def _keep_reporting(self) -> None:
         while True:

@@ -21,6 +21,7 @@ from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
+from rostra.agent.process import Part
 from rostra.common.durable import replace_file
 from rostra.common.model.processes import DOWN_TAG, ProcessState
 from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag
@@ -81,11 +82,10 @@ class _Order:
         self.answers.put_nowait(answer)
 
 
-class Relay(processes_pb2_grpc.ProcessServiceServicer):
+class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
     """A part of the process with gossip. ``channel_to`` takes the path of a socket."""
 
     name = "relay"
-    ready = True
 
     def __init__(
         self, own: OwnProcess, gossip: GossipClient, folder: Path | None, channel_to: Callable[[Path], aio.Channel], *, is_server: bool
@@ -112,17 +112,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer):
         self._roster.report(self._own.describe())
         return self._roster.processes
 
-    async def start(self) -> None:
-        """Does nothing: the doors offer the service."""
-
     async def run(self) -> None:
         await run_until_first_ends(look=self._keep_looking(), probe=self._keep_probing())
-
-    async def stop(self) -> None:
-        """Does nothing: the streams end with the doors."""
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def Report(self, requests: Any, context: Any) -> AsyncIterator[ReportResponse]:  # noqa: N802
         stream = _Stream()

@@ -14,6 +14,7 @@ from typing import Final, Protocol
 
 from prometheus_client import Gauge
 
+from rostra.agent.process import Part
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import utc_now
 from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, Ending
@@ -51,12 +52,11 @@ class Tags(Protocol):
     ) -> Mapping[str, str]: ...
 
 
-class ExpiryWatch:
+class ExpiryWatch(Part):
     """A part of a process whose first role is ``role``. ``loaded`` returns its present certificates. ``gossip`` is None if the process
     cannot reach that role."""
 
     name = "certificates"
-    ready = True
 
     def __init__(
         self, loaded: Callable[[], Sequence[Lifetime]], gossip: Tags | None, role: str, clock: Callable[[], datetime] = utc_now
@@ -84,9 +84,6 @@ class ExpiryWatch:
         TLS.watch(_OWN, lambda: None)
         _LEFT.clear()
         _SOON.clear()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def look(self) -> None:
         """Logs what is due, and updates the tag."""

@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from rostra.agent.process import Part
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.catalog import CatalogClient
@@ -38,7 +39,7 @@ class LimitedDatacenters:
         return self._readers[hub]
 
 
-class DatacenterViews:
+class DatacenterViews(Part):
     """Has a hub for each other datacenter, created at its first use. All hubs use the catalogs of this datacenter, which forward the
     requests. The hub of this datacenter must call ``take``."""
 
@@ -108,13 +109,6 @@ class DatacenterViews:
 
     # The interface of a role
 
-    @property
-    def ready(self) -> bool:
-        return True
-
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
-
     async def run(self) -> None:
         """Runs until it is cancelled."""
         async with asyncio.TaskGroup() as tasks:
@@ -122,9 +116,6 @@ class DatacenterViews:
             while True:
                 hub = await self._wanted.get()
                 tasks.create_task(hub.run(), name="datacenters: views")
-
-    async def stop(self) -> None:
-        """Does nothing: there is nothing to close."""
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"consul": {"known_datacenters": str(len(self._known) + 1)}}
