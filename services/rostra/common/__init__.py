@@ -26,6 +26,7 @@ Single modules:
 ``shared_folder``   where rostra's files are in a data folder of Consul
 ``text_files``      decodes text files; ``document`` parses HCL and JSON, ``durations`` durations, ``base64_text`` base64
 ``patterns``        regular expressions, with limits
+``first_use``       loads modules when they are first needed
 ``terminal``        the width of the terminal
 ``process_limits``  umask and limit of open files
 """

@@ -1,0 +1,95 @@
+"""Loads modules when a running agent first needs them (docs/design/processes.md#what-a-process-loads).
+
+Such an import can fail: the process may be out of file descriptors, or the package may have been upgraded under it. The caller then gets
+``Unavailable``, and the next use tries again.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from importlib import import_module
+from importlib.util import find_spec, module_from_spec
+from typing import Any, Final, TypeVar, cast
+
+from rostra import version
+from rostra.errors import Unavailable
+
+T = TypeVar("T")
+REPLACED: Final = "the installed rostra has changed since this process started: restart it"
+
+
+@contextmanager
+def first_use(what: str) -> Iterator[None]:
+    """Encloses the import statements for ``what``. Raises ``Unavailable`` if they fail."""
+    try:
+        yield
+    except (ImportError, OSError, Unavailable) as error:
+        raise Unavailable(f"cannot load {what}: {getattr(error, 'strerror', None) or error}") from None
+
+
+def made_at_first_use(what: str, make: Callable[[], T]) -> T:
+    """Stands for the object that ``make`` imports and returns. It is made when one of its attributes is first read."""
+    made: list[T] = []
+
+    class StandIn:
+        def __getattr__(self, name: str) -> Any:
+            if not made:
+                with first_use(what):
+                    made.append(make())
+            return getattr(made[0], name)
+
+    return cast("T", StandIn())
+
+
+def import_only(package: str, *modules: str) -> None:
+    """Imports a library with only the names that these modules of it have. Its ``__init__`` runs when another name is first read."""
+    if package in sys.modules or (spec := find_spec(package)) is None or (loader := spec.loader) is None:
+        return
+    library = sys.modules[package] = module_from_spec(spec)
+    names = vars(library)
+    for module in modules:
+        names.update({name: value for name, value in vars(import_module(f"{package}.{module}")).items() if not name.startswith("_")})
+
+    def complete(name: str) -> Any:
+        del names["__getattr__"]
+        try:
+            loader.exec_module(library)
+        except BaseException:
+            names["__getattr__"] = complete
+            raise
+        return getattr(library, name)
+
+    names["__getattr__"] = complete
+
+
+class _Pin:
+    """An import hook that finds nothing, but refuses rostra's modules after an installer has written or removed ``version.py``."""
+
+    def __init__(self) -> None:
+        self.stamp = _stamp()
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> None:
+        if name.startswith("rostra.") and _stamp() != self.stamp:
+            raise Unavailable(REPLACED)
+
+
+def pin_version() -> None:
+    """From now on, each import of a module of another installation raises ``Unavailable``, so that two versions never mix."""
+    sys.meta_path.insert(0, _Pin())
+
+
+def check_version() -> None:
+    """Raises ``Unavailable`` if the files of the package are no longer the pinned ones. For files that are no modules."""
+    if any(isinstance(hook, _Pin) and hook.stamp != _stamp() for hook in sys.meta_path):
+        raise Unavailable(REPLACED)
+
+
+def _stamp() -> tuple[int, int] | None:
+    try:
+        found = os.stat(version.__file__)
+    except OSError:
+        return None
+    return found.st_mtime_ns, found.st_size
