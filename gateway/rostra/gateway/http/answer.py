@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import AsyncIterator, Sequence
-from email.utils import formatdate
 from http import HTTPStatus
 from typing import Final, TypeAlias
 
@@ -100,7 +99,7 @@ class Date:
         """Returns the same object within one second."""
         second = int(time.time())
         if second != self._second:
-            self._second, self._text = second, formatdate(second, usegmt=True).encode()
+            self._second, self._text = second, time.strftime("%a, %d %b %Y %H:%M:%S GMT", time.gmtime(second)).encode()
         return self._text
 
 

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
+from importlib import import_module
 from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
 
+from rostra.common.first_use import made_at_first_use
 from rostra.common.rpc.time_slices import begin_request
+from rostra.errors import Unavailable
 from rostra.gateway.api.base.route import Route, Table, allow
-from rostra.gateway.console.pages import Console
 from rostra.gateway.http.answer import VARY, Answer, Header, HttpError, StreamedAnswer, text_answer
-from rostra.gateway.http.heads import split_target
+from rostra.gateway.http.heads import Refused, split_target
 from rostra.gateway.http.request import NO_PARAMETERS, Parameters, Request, clean_path, decode_path
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.read import Read
@@ -63,13 +65,20 @@ class Router:
         self._reads = reads
         self._rules = rules
         self._guard = guard
-        self._console = Console(settings, rules.pages, self._ask, has_acl=guard.is_on)
+        self._console_path = settings.console.content_path.encode()
+        self._console = made_at_first_use(
+            "the web console",
+            lambda: import_module("rostra.gateway.console.pages").Console(settings, rules.pages, self._ask, has_acl=guard.is_on),
+        )
 
     def head(self, method: str, url: bytes, headers: Mapping[str, str]) -> Head:
-        """Takes the target apart, and finds its route. Raises ``Refused`` for an invalid target."""
+        """Takes the target apart, and finds its route. Raises ``Refused`` for an invalid target, or if the route cannot be loaded."""
         raw_path, query = split_target(url)
         path = decode_path(raw_path)
-        prefix, methods = self._table.find(path) or ("", {})
+        try:
+            prefix, methods = self._table.find(path) or ("", {})
+        except Unavailable as error:
+            raise Refused("not_loaded", 503, str(error)).of(headers) from None
         route = None if is_redirected(raw_path) else methods.get(method)
         try:
             parameters = Parameters(query.decode("latin-1")) if query else NO_PARAMETERS
@@ -109,7 +118,9 @@ class Router:
 
     async def answer_without_route(self, head: Head) -> Answer | StreamedAnswer | None:
         """The answer that needs neither a token nor a route. None if the route of the head must answer."""
-        page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
+        page: Answer | StreamedAnswer | None = None
+        if head.raw_path == b"/" or (head.raw_path + b"/").startswith(self._console_path):
+            page = await self._console.answer(head.method, head.raw_path, head.query, head.headers)
         if page is not None or head.route is not None:
             return page
         if is_redirected(head.raw_path):
@@ -117,7 +128,7 @@ class Router:
         found = self._table.find(head.path)
         if found is None:
             lacks_slash = head.path + "/" in self._table.by_path
-            unserved = unserved_answer(head.path, has_access_control="/v1/acl/tokens" in self._table.by_path)
+            unserved = unserved_answer(head.path, has_access_control=self._guard.is_on)
             return unserved or (_moved(head, quote(head.path) + "/") if lacks_slash else Answer(404))
         allowed = (b"Allow", allow(found[1]))
         if head.method == "OPTIONS":

@@ -7,12 +7,14 @@ In a path that ends in ``{NAME}``, the name is the whole rest of the path, slash
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, TypeAlias, TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.common.first_use import first_use
 from rostra.common.model.topics import TopicKind
 from rostra.common.rpc.rates import Operation
 from rostra.gateway.api.base.commands import CommandEndpoint
@@ -141,15 +143,39 @@ class Table:
     """The routes, by path. It begins empty, because some endpoints describe the table that they are in."""
 
     def __init__(self) -> None:
-        self.routes: list[Route] = []
+        self._groups: list[list[Route]] = []
+        self._later: dict[str, tuple[list[Route], Callable[[], Iterable[Route]]]] = {}
+        """The groups that are still empty, by the pattern of their paths."""
         self.by_path: dict[str, dict[str, Route]] = {}
         """Prefix to method to route, without the routes that need an ending."""
         self._by_ending: dict[str, dict[str, dict[str, Route]]] = {}
         """Prefix to ending to method to route."""
 
+    @property
+    def routes(self) -> list[Route]:
+        """All routes, in the order of their addition. Raises ``Unavailable`` if some cannot be loaded."""
+        for paths in tuple(self._later):
+            self._load(paths)
+        return [route for group in self._groups for route in group]
+
     def add(self, routes: Iterable[Route]) -> None:
+        self._groups.append([])
+        self._fill(self._groups[-1], routes)
+
+    def add_later(self, paths: str, load: Callable[[], Iterable[Route]]) -> None:
+        """Calls ``load`` at the first search for a path whose beginning matches the pattern ``paths``."""
+        self._groups.append([])
+        self._later[paths] = self._groups[-1], load
+
+    def _load(self, paths: str) -> None:
+        group, load = self._later[paths]
+        with first_use("this part of the API"):
+            self._fill(group, load())
+        del self._later[paths]
+
+    def _fill(self, group: list[Route], routes: Iterable[Route]) -> None:
         for route in map(_completed, routes):
-            self.routes.append(route)
+            group.append(route)
             if route.ending:
                 self._by_ending.setdefault(route.prefix, {}).setdefault(route.ending, {})[route.method] = route
             else:
@@ -167,7 +193,7 @@ class Table:
 
     def find(self, path: str) -> tuple[str, Mapping[str, Route]] | None:
         """The prefix that serves ``path``, and its routes by method. An exact match has precedence, then the longest prefix that ends in a
-        slash."""
+        slash. Raises ``Unavailable`` if its routes cannot be loaded."""
         exact = self.by_path.get(path)
         if exact is not None:
             return path, exact
@@ -177,6 +203,10 @@ class Table:
             if prefix in self.by_path:
                 return prefix, self._methods(prefix, path) if prefix in self._by_ending else self.by_path[prefix]
             end = path.rfind("/", 0, end)
+        for paths in self._later:
+            if re.match(paths, path):
+                self._load(paths)
+                return self.find(path)
         return None
 
 
