@@ -74,13 +74,13 @@ DESCRIPTIONS: Final = {
 _CHOICES: Final[Mapping[str, Iterable[str]]] = {"state": STATES, "sort": ORDERS, "kind": KINDS}
 
 
-def describe(table: Table, version: str) -> dict[str, Any]:
+def describe(routes: Sequence[Route], version: str) -> dict[str, Any]:
     """The OpenAPI document."""
-    bodies = [route.body for route in table.routes if route.body is not None]
+    bodies = [route.body for route in routes if route.body is not None]
     schemas, components = msgspec.json.schema_components(bodies, ref_template="#/components/schemas/{name}")
     by_body = dict(zip(bodies, schemas, strict=True))
     paths: dict[str, dict[str, Any]] = {}
-    for route in table.routes:
+    for route in routes:
         paths.setdefault(route.path, {})[route.method.lower()] = _operation(route, by_body)
     return {
         "openapi": "3.1.0",
@@ -161,7 +161,8 @@ class Pages:
     async def openapi(self, _request: Request) -> Answer:
         """The first request makes the document: that takes tens of milliseconds, so a start does without, and the loop goes on."""
         if not self._document:
-            self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(self._table, VERSION))))
+            routes = self._table.routes
+            self._document = await asyncio.to_thread(lambda: indent_json(msgspec.json.encode(describe(routes, VERSION))))
         return json_answer(self._document)
 
     async def front(self, root: str, _request: Request) -> Answer:

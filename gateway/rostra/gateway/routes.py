@@ -5,14 +5,17 @@ https://developer.hashicorp.com/consul/api-docs lists the endpoints.
 
 from __future__ import annotations
 
-from rostra.gateway import console
-from rostra.gateway.api import acl, agent, discovery, kv, operator, queries
+from importlib import import_module
+from typing import Any
+
+from rostra.gateway.api import agent, discovery, kv, queries
 from rostra.gateway.api.base.route import Table
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
-from rostra.gateway.openapi import Pages
+from rostra.gateway.api.operator.status import StatusReads
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 
@@ -25,10 +28,17 @@ def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, R
     catalog = AllDatacenters(context, reads)
     table.add(discovery.routes(context, catalog))
     table.add(kv.routes(context, catalog))
-    table.add(Pages(table).routes())
+    table.add_later(r"/$|/v1/openapi\.", lambda: _module("openapi").Pages(table).routes())
     table.add(queries.routes(context))
-    table.add(operator.routes(context, nodes))
+    table.add(CoordinateEndpoints(context, nodes).routes())
+    table.add_later("/v1/operator/|/v1/snapshot", lambda: _module("api.operator.routes").routes(context))
+    table.add(StatusReads(context).routes())
     table.add(agent.routes(context))
-    table.add(console.routes(context, nodes))
-    table.add(acl.routes(context, table))
+    table.add_later("/v1/console/", lambda: _module("console.endpoints").ConsoleEndpoints(context, nodes).routes())
+    if backends.acl is not None:  # otherwise ``server/unserved`` answers these paths
+        table.add_later("/v1/acl/|/v1/internal/acl/", lambda: _module("api.acl").routes(context, backends.acl, table))
     return table, reads
+
+
+def _module(name: str) -> Any:
+    return import_module(f"rostra.gateway.{name}")

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
@@ -21,10 +21,11 @@ from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
 from rostra.views.reader import Reader, Reading
 from rostra.xds import metrics
-from rostra.xds.endpoints import Assignment, any_instance, assign, passing_instance
 from rostra.xds.names import Names
-from rostra.xds.resources import ENDPOINTS, packed
-from rostra.xds.session import Endpoints
+from rostra.xds.resources import ENDPOINTS, Endpoints
+
+if TYPE_CHECKING:
+    from rostra.xds.endpoints import Assignment
 
 log = logging.getLogger("rostra.xds")
 
@@ -184,7 +185,7 @@ class Assignments:
     async def _send_changes(self, key: Key, shared: _Shared) -> None:
         service = self.names.find(key.name)
         if service is None:
-            shared.endpoints = Endpoints("", packed(ENDPOINTS, assign(key.name, (), "", "").resource))
+            shared.endpoints = await self._find(key, "", None)
             return await _tell(shared, key.name, shared.endpoints)
         reader, topic = self._reader_for(key.token), Topic(TopicKind.SERVICE, service.service)
         clock = asyncio.get_running_loop().time
@@ -227,8 +228,13 @@ class Assignments:
         view = reading.views[0]
         return (view.loads, view.index) if len(view) else self._refusal(key.token, topic.name)
 
-    async def _find(self, key: Key, tag: str, reading: Reading) -> Endpoints:
-        """Returns the endpoints in a reading. Those of a large service are made while the event loop runs."""
+    async def _find(self, key: Key, tag: str, reading: Reading | None) -> Endpoints:
+        """Returns the endpoints in a reading, or none without it. Those of a large service are made while the event loop runs."""
+        from rostra.xds.endpoints import any_instance, assign, passing_instance
+        from rostra.xds.messages import packed
+
+        if reading is None:
+            return Endpoints("", packed(ENDPOINTS, assign(key.name, (), "", "").resource))
         view = reading.views[0].frozen()
         rendered = view.rendered(passing_instance if self.only_passing else any_instance)
         instances = [instance async for _, instance in in_slices(rendered)]

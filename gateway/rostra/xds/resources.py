@@ -1,48 +1,24 @@
-"""The answers that never change: each name is a listener, whose calls all go to the cluster of the same name, whose endpoints come from the
-same stream.
-
-Clients get them for every valid name, also if there is no such service. gRPC takes a missing listener for a slow control plane, and would
-wait 15 s before a call fails.
-"""
+"""The names of Envoy's method and resource types, and the endpoints of a name as a client gets them."""
 
 from __future__ import annotations
 
 from typing import Final
 
 from google.protobuf.any_pb2 import Any
-from google.protobuf.message import Message
-
-from rostra.envoy.v3 import discovery_pb2 as envoy
+from msgspec import Struct
 
 SERVICE: Final = "envoy.service.discovery.v3.AggregatedDiscoveryService"
 METHOD: Final = "StreamAggregatedResources"
 
-_PREFIX: Final = "type.googleapis.com/envoy."
-LISTENER: Final = f"{_PREFIX}config.listener.v3.Listener"
-CLUSTER: Final = f"{_PREFIX}config.cluster.v3.Cluster"
-ENDPOINTS: Final = f"{_PREFIX}config.endpoint.v3.ClusterLoadAssignment"
-_CONNECTION_MANAGER: Final = f"{_PREFIX}extensions.filters.network.http_connection_manager.v3.HttpConnectionManager"
-_ROUTER: Final = f"{_PREFIX}extensions.filters.http.router.v3.Router"
+PREFIX: Final = "type.googleapis.com/envoy."
+LISTENER: Final = f"{PREFIX}config.listener.v3.Listener"
+CLUSTER: Final = f"{PREFIX}config.cluster.v3.Cluster"
+ENDPOINTS: Final = f"{PREFIX}config.endpoint.v3.ClusterLoadAssignment"
 
 
-def packed(type_url: str, message: Message) -> Any:
-    """Returns a message under Envoy's name for its type."""
-    return Any(type_url=type_url, value=message.SerializeToString(deterministic=True))
+class Endpoints(Struct, frozen=True):
+    """The endpoints of a name. ``version`` is for people. Without a ``resource``, ``refusal`` says why the client may not have them."""
 
-
-def listener(name: str, *, is_valid: bool) -> Any:
-    """Returns the listener of a name. That of an invalid name has no route, so that each call fails at once."""
-    route = envoy.Route(match=envoy.RouteMatch(prefix=""), route=envoy.RouteAction(cluster=name))
-    host = envoy.VirtualHost(name=name, domains=["*"], routes=[route])
-    manager = envoy.HttpConnectionManager(
-        route_config=envoy.RouteConfiguration(name=name, virtual_hosts=[host] if is_valid else []),
-        http_filters=[envoy.HttpFilter(name="router", typed_config=Any(type_url=_ROUTER))],
-    )
-    return packed(LISTENER, envoy.Listener(name=name, api_listener=envoy.ApiListener(api_listener=packed(_CONNECTION_MANAGER, manager))))
-
-
-def cluster(name: str) -> Any:
-    """Returns the cluster of a name."""
-    source = envoy.ConfigSource(ads=envoy.AggregatedConfigSource(), resource_api_version=envoy.API_VERSION_V3)
-    found = envoy.Cluster(name=name, type=envoy.DISCOVERY_TYPE_EDS, eds_cluster_config=envoy.EdsClusterConfig(eds_config=source))
-    return packed(CLUSTER, found)
+    version: str
+    resource: Any | None
+    refusal: str = ""

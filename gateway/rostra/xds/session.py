@@ -14,22 +14,15 @@ from msgspec import Struct
 
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse, ResourceError, ResourceName, Status
 from rostra.errors import BadRequest
+from rostra.xds.messages import cluster, listener
 from rostra.xds.names import Names
-from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER, cluster, listener
+from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Endpoints
 
 MAX_NAMES: Final = 256
 """Maximum number of names of one type on a stream. gRPC clients open a stream for each name that they dial."""
 
 _PERMISSION_DENIED: Final = 7  # the status code of gRPC
 _NOTHING: Final[frozenset[str]] = frozenset()
-
-
-class Endpoints(Struct, frozen=True):
-    """The endpoints of a name. ``version`` is for people. Without a ``resource``, ``refusal`` says why the client may not have them."""
-
-    version: str
-    resource: Any | None
-    refusal: str = ""
 
 
 class _Subscription(Struct):

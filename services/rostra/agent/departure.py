@@ -11,7 +11,7 @@ import asyncio
 import logging
 from typing import Final, Protocol
 
-from rostra.common.role_clients.consensus import Configuration, ConsensusStatus, RaftMember
+from rostra.common.model.consensus import Configuration, ConsensusStatus, RaftMember
 from rostra.errors import Conflict, NotFound, RostraError, Timeout, Unavailable
 
 log = logging.getLogger("rostra.agent")

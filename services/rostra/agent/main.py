@@ -2,13 +2,18 @@
 
 Exit codes: 0 after a normal stop or leave; 1 after any error, with one line on standard error that names the cause.
 """
+# ruff: noqa: E402 - two settings must come before the imports
 
 from __future__ import annotations
 
 import os
 
+from rostra.common.first_use import import_only, pin_version
+
 # Must be set before the import of grpc: its C core would print errors that rostra reports itself, in one line.
 os.environ.setdefault("GRPC_VERBOSITY", "NONE")
+# The rest of this library is an HTTP server and client, which take 3 MB.
+import_only("prometheus_client", "core", "gc_collector", "platform_collector", "process_collector")
 
 import asyncio
 import logging
@@ -63,6 +68,7 @@ def main(argv: Sequence[str], role: str | None) -> int:
         print(help_text(role))
         return EXIT_OK
     hold_signals()
+    pin_version()
     set_agent_limits()
     manager = Manager.from_environment(os.environ)
     manager.accompany_start()
@@ -152,7 +158,6 @@ class _Agent:
         from rostra.agent.tls.credentials import restrict_grpc
         from rostra.agent.tls.expiry_watch import ExpiryWatch
         from rostra.agent.wiring import Wiring
-        from rostra.common.role_clients.consensus import ConsensusClient
 
         settings = self._loaded.settings
         restrict_grpc(settings.tls)
@@ -174,6 +179,11 @@ class _Agent:
             settings = wiring.use_servers()
         node_enforces = bool(has_remote_gossip) and not settings.acl.enabled and await _gossip_enforces(gossip, identity.name)
         self._manager.starting()
+        consensus = None
+        if identity.server and wiring.reaches("consensus"):
+            from rostra.common.role_clients.consensus import ConsensusClient
+
+            consensus = ConsensusClient(wiring.channel("consensus"))
         control = self._control = Control(
             identity,
             gossip,
@@ -182,7 +192,7 @@ class _Agent:
             end=lambda: process.end(),
             drain_s=settings.server.leave_drain_time_s,
             folder=settings.server.data_dir or "/",
-            consensus=ConsensusClient(wiring.channel("consensus")) if identity.server and wiring.reaches("consensus") else None,
+            consensus=consensus,
         )
         assembly = Assembly(settings, identity, wiring, control, folder, node_enforces)
         parts, doors = compose(assembly)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from rostra.agent.process import Part, Role
+from rostra.common.first_use import first_use
 
 if TYPE_CHECKING:
     from rostra.gateway.role import GatewayRole
@@ -26,9 +27,10 @@ class WatchGateway(Part):
         self._built = asyncio.Event()
 
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        if self._gateway is None:
-            await asyncio.to_thread(importlib.import_module, "rostra.gateway.role")
-        self._gateway = self._gateway or self._build()
+        with first_use("the HTTP API"):
+            if self._gateway is None:
+                await asyncio.to_thread(importlib.import_module, "rostra.gateway.role")
+            self._gateway = self._gateway or self._build()
         self._built.set()
         return await self._gateway.connect()
 

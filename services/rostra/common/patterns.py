@@ -12,8 +12,10 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, Final
 
-import re2
 from msgspec import Struct
+
+from rostra.common.first_use import first_use
+from rostra.errors import Unavailable
 
 MAX_LENGTH: Final = 512
 MAX_MEMORY: Final = 256 * 1024
@@ -40,7 +42,7 @@ _PART_OF_CLASS: Final = re.compile(r"\[:\^?[a-z]+:\]|\\.|(?<!\A)\[", re.DOTALL)
 
 
 class PatternError(Exception):
-    """The pattern is invalid or too large, or a text is too long for it. The text gives the reason."""
+    """The pattern is invalid or too large, a text is too long for it, or RE2 cannot be loaded. The text gives the reason."""
 
 
 class Pattern(Struct, frozen=True):
@@ -74,6 +76,11 @@ def compile_pattern(pattern: str, *, ignore_case: bool = False, has_groups: bool
     least_size = _UNICODE_CLASS_SIZE * re.findall(r"\\.", pattern.lower(), re.DOTALL).count("\\p")
     if least_size > MAX_SIZE:
         raise PatternError("the pattern is too large")
+    try:
+        with first_use("regular expressions"):
+            import re2
+    except Unavailable as error:
+        raise PatternError(str(error)) from None
     options = re2.Options()
     options.max_mem, options.log_errors = MAX_MEMORY, False
     options.case_sensitive, options.never_capture = not ignore_case, not has_groups

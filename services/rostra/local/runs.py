@@ -18,6 +18,7 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import RostraError
+from rostra.local.checks import kinds
 from rostra.local.checks.alias import remote_alias_outcome
 from rostra.local.checks.dialing import Dialer
 from rostra.local.checks.outcome import Outcome, Runner, critical
@@ -90,9 +91,7 @@ class CheckRuns:
                 entry.task.cancel()
         if check is None:
             return
-        from rostra.local.checks.kinds import runner_for  # only a node with checks pays for it
-
-        runner = runner_for(check.definition, self._dialer, output_max_size)
+        runner = kinds.runner_for(check.definition, self._dialer, output_max_size)
         followed = _ActiveCheck(check.definition, check.type, runner)
         if runner is not None:
             self._checks[check_id] = followed

@@ -24,7 +24,8 @@ from typing import Any, Final, NoReturn
 MODULES: Final = (
     "agent.compose.answering", "agent.compose.catalog", "agent.compose.composition", "agent.compose.dns", "agent.compose.gateway",
     "agent.compose.pools", "agent.control", "agent.doors.public_door", "agent.main", "catalog.role", "cli.entry", "cli.main",
-    "consensus.raft.role", "dns.role", "gateway.role", "gossip.role", "local.checks.kinds", "local.role", "xds.servicer",
+    "consensus.raft.role", "dns.role", "gateway.role", "gossip.role", "local.role", "xds.servicer",
+    "agent.doors.operators_servicer",
 )  # fmt: skip
 """Those that an agent imports when it starts its roles."""
 REQUEST_MAX: Final = 1 << 17
@@ -56,6 +57,9 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
     made ready to be shared."""
     for module in MODULES:
         import_module(f"rostra.{module}")
+    composition = sys.modules["rostra.agent.compose.composition"]
+    for module in (*composition.LATE_LIBRARIES, *composition.LATE_IN_GATEWAY):
+        import_module(module)
     for codec in ("ascii", "idna"):
         "a".encode(codec)
     import_module("rostra.agent.config").load(["-dev"], {})

@@ -16,7 +16,7 @@ from rostra.views.reader import Reading
 from rostra.views.view import View
 from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key
 from rostra.xds.names import Names
-from rostra.xds.session import Endpoints
+from rostra.xds.resources import Endpoints
 
 WEB = Key("web", "", "")
 

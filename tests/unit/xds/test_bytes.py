@@ -5,7 +5,8 @@ from __future__ import annotations
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, Weights
 from rostra.common.model.topics import Entry
 from rostra.xds.endpoints import any_instance, assign
-from rostra.xds.resources import ENDPOINTS, cluster, listener, packed
+from rostra.xds.messages import cluster, listener, packed
+from rostra.xds.resources import ENDPOINTS
 
 LISTENER_OF_ENVOY = (
     b"\n5type.googleapis.com/envoy.config.listener.v3.Listener\x12\xe3\x01\n\x03"

@@ -8,8 +8,8 @@ from google.protobuf.any_pb2 import Any
 from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse, HttpConnectionManager, Listener, Locality, Node, Status
 from rostra.errors import BadRequest
 from rostra.xds.names import Names
-from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER
-from rostra.xds.session import MAX_NAMES, Endpoints, Session
+from rostra.xds.resources import CLUSTER, ENDPOINTS, LISTENER, Endpoints
+from rostra.xds.session import MAX_NAMES, Session
 
 
 @pytest.fixture

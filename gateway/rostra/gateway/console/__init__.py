@@ -26,12 +26,3 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``differences``  what changed between two answers
 ``events``       the form of the stream
 """
-
-from rostra.gateway.api.base.route import Route
-from rostra.gateway.api.base.subject import Context
-from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
-from rostra.gateway.console.endpoints import ConsoleEndpoints
-
-
-def routes(context: Context, nodes: NodeCoordinates) -> list[Route]:
-    return [*ConsoleEndpoints(context, nodes).routes()]

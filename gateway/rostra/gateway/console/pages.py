@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from rostra.common.first_use import check_version, first_use
 from rostra.errors import RostraError
 from rostra.gateway import metrics
 from rostra.gateway.console.assets import HASH_CHARACTERS, MEDIA_TYPES, SCRIPT, STYLE, Asset, Assets, Inline
@@ -97,7 +98,9 @@ class Console:
         """Made for the first page, so that an agent without a browser never does it, and in a thread, because it takes long."""
         async with self._assets_lock:
             if self._assets is None:
-                self._assets = await asyncio.to_thread(Assets)
+                with first_use("the files of the web console"):
+                    check_version()
+                    self._assets = await asyncio.to_thread(Assets)
             return self._assets
 
     async def _page(self, below: str, query: str, encodings: str) -> Answer | StreamedAnswer:

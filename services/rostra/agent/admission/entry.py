@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.admission.exchange import Admit
-from rostra.agent.admission.from_backup import secrets_in_backup
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.config import Loaded, Settings
@@ -146,6 +145,8 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile) 
 def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
     settings = loaded.settings
     if settings.admission.init_from:
+        from rostra.agent.admission.from_backup import secrets_in_backup
+
         heritage, datacenter = secrets_in_backup(loaded)
     else:
         heritage, datacenter = new_heritage(settings.dns.domain), settings.identity.datacenter

@@ -5,7 +5,7 @@
 ``node``         builds what connects the processes of a node
 ``pools``        settings of the gossip role
 ``etcd``         the consensus role with its log on an etcd cluster, its password and certificates, and a former Raft log
-``admission``    builds the admission port and the renewal of certificates
+``admission``    builds the admission port, and the catalog's settings for admission
 ``catalog``      builds the catalog role
 ``answering``    builds the views, and the roles that answer from them: local, dns and gateway
 ``dns``          settings of the dns role; ``gateway`` has those of the gateway, ``rates`` those of the rate limits

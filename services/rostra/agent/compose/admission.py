@@ -1,31 +1,19 @@
-"""Builds the parts of a node that gets certificates from the cluster, or issues them."""
+"""Builds the parts of a server that admits nodes and issues their certificates."""
 
 from __future__ import annotations
-
-from typing import TYPE_CHECKING
 
 from rostra.agent.admission.keys import NodeKeys, with_new_authority
 from rostra.agent.admission.office import Office
 from rostra.agent.admission.port import AdmissionPort
-from rostra.agent.admission.renewal import Renewal
 from rostra.agent.assembly import Assembly
 from rostra.agent.config import Settings
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.tls.authority import key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.contexts import server_context
-
-if TYPE_CHECKING:
-    from rostra.catalog.admission.admissions import AdmissionSettings
-    from rostra.catalog.admission.secrets import SecretsSettings
-    from rostra.catalog.role import CatalogRole
-
-
-def build_renewal(assembly: Assembly) -> None:
-    tokens, wiring = assembly.tokens, assembly.wiring
-    gossip = assembly.gossip() if wiring.is_here("gossip") else None
-    renewal = Renewal(assembly.settings, assembly.identity, wiring.certificates, gossip, lambda: tokens.for_agent if tokens else "")
-    assembly.parts.append(renewal)
+from rostra.catalog.admission.admissions import AdmissionSettings
+from rostra.catalog.admission.secrets import SecretsSettings
+from rostra.catalog.role import CatalogRole
 
 
 def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
@@ -39,15 +27,11 @@ def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
 
 def secrets_settings(settings: Settings) -> SecretsSettings:
     """For the catalog of an admitted server."""
-    from rostra.catalog.admission.secrets import SecretsSettings
-
     return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:
     """For the catalog of an admitted server."""
-    from rostra.catalog.admission.admissions import AdmissionSettings
-
     keys = NodeKeys(settings)
     papers = keys.folder.read_papers()
     assert papers is not None, "the roles start after the admission"

@@ -6,6 +6,7 @@ import json
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from msgspec.structs import replace
@@ -20,23 +21,20 @@ from rostra.agent.upstream.judge import CatalogJudge
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess, ServersByGossip
 from rostra.agent.upstream.wan_addresses import translating_queries, with_wan_addresses
 from rostra.agent.watch_gateway import WatchGateway
+from rostra.common.first_use import made_at_first_use
 from rostra.common.listening import UNIX
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.servers import consul_service, tagged_addresses
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.common.role_clients.consensus import ConsensusClient
-from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
-from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
-from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.shared_folder import is_in_consuls
 from rostra.errors import ConfigError
@@ -296,11 +294,17 @@ def _raft_info(assembly: Assembly, hub: Hub) -> RaftInProcess | RaftByConsensus 
     if assembly.engine is not None:
         return RaftInProcess(assembly.engine)
     if assembly.identity.server and assembly.wiring.reaches("consensus"):
+        from rostra.common.role_clients.consensus import ConsensusClient
+
         return RaftByConsensus(
             ConsensusClient(assembly.wiring.channel("consensus")), hub, ConsensusClient(assembly.wiring.held("consensus"))
         )
     gossip = GossipClient(assembly.wiring.held("gossip"))
     return RaftByGossip(gossip, assembly.identity.datacenter, hub, assembly.servers_by_gossip)
+
+
+def _late_client(module: str, name: str, servers: Servers) -> Any:
+    return made_at_first_use(name, lambda: getattr(import_module(f"rostra.common.role_clients.{module}"), name)(servers))
 
 
 def _gateway_role(assembly: Assembly) -> GatewayRole:
@@ -328,11 +332,11 @@ def _gateway_role(assembly: Assembly) -> GatewayRole:
         catalog=CatalogClient(assembly.servers),
         keys=KeyValueClient(assembly.servers, near=assembly.catalog_keys),
         maintenance=MaintenanceClient(assembly.servers),
-        secrets=SecretsClient(assembly.servers),
+        secrets=_late_client("secrets", "SecretsClient", assembly.servers),
         sessions=SessionClient(assembly.servers),
         queries=_queries(assembly),
-        console=ConsoleClient(assembly.servers),
-        snapshots=SnapshotClient(assembly.servers),
+        console=_late_client("console", "ConsoleClient", assembly.servers),
+        snapshots=_late_client("snapshot", "SnapshotClient", assembly.servers),
         acl=AccessClient(assembly.servers) if assembly.tokens is not None else None,
         processes=assembly.control.node.processes,
         other_metrics=assembly.control.node.metrics,

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from importlib import import_module
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -23,12 +24,19 @@ from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tokens import AgentTokens
 from rostra.common.model.addresses import host_port
-from rostra.common.rpc.refused_peers import RefusedPeers
-from rostra.v1 import consensus_pb2_grpc, gossip_pb2_grpc, raft_pb2_grpc
+from rostra.v1 import gossip_pb2_grpc
 
 if TYPE_CHECKING:
     from rostra.consensus.etcd.role import EtcdRole
     from rostra.consensus.raft.role import ConsensusRole
+
+LATE_LIBRARIES: Final = ("re2", "prometheus_client.exposition")
+LATE_IN_GATEWAY: Final = (
+    "rostra.gateway.api.acl", "rostra.gateway.api.operator.routes", "rostra.gateway.console.endpoints", "rostra.gateway.console.pages",
+    "rostra.gateway.openapi", "rostra.xds.client", "rostra.xds.endpoints", "rostra.common.role_clients.console",
+    "rostra.common.role_clients.secrets", "rostra.common.role_clients.snapshot",
+)  # fmt: skip
+"""A client agent loads these at first use."""
 
 
 def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
@@ -49,9 +57,7 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
     if "gossip" in run:
         _build_gossip(assembly)
     if settings.keeps_certificates:
-        from rostra.agent.compose.admission import build_renewal
-
-        build_renewal(assembly)
+        _build_renewal(assembly)
     if "consensus" in run:
         _build_consensus(assembly)
     if "catalog" in run:
@@ -62,6 +68,9 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
         from rostra.agent.compose.answering import build_answering
 
         build_answering(assembly)
+    if "consensus" in run or "catalog" in run:  # an import blocks the event loop, and Raft must not wait for it
+        for module in (*LATE_LIBRARIES, *(LATE_IN_GATEWAY if "gateway" in run else ())):
+            import_module(module)
     assembly.control.roles = assembly.parts
     return assembly.parts, build_doors(assembly)
 
@@ -85,7 +94,19 @@ def _build_gossip(assembly: Assembly) -> None:
     assembly.parts.append(role)
 
 
+def _build_renewal(assembly: Assembly) -> None:
+    from rostra.agent.admission.renewal import Renewal
+
+    tokens, wiring = assembly.tokens, assembly.wiring
+    gossip = assembly.gossip() if wiring.is_here("gossip") else None
+    renewal = Renewal(assembly.settings, assembly.identity, wiring.certificates, gossip, lambda: tokens.for_agent if tokens else "")
+    assembly.parts.append(renewal)
+
+
 def _build_consensus(assembly: Assembly) -> None:
+    from rostra.common.rpc.refused_peers import RefusedPeers
+    from rostra.v1 import consensus_pb2_grpc
+
     role: ConsensusRole | EtcdRole
     if assembly.settings.etcd.is_on:
         from rostra.agent.compose.etcd import build_on_etcd
@@ -104,6 +125,7 @@ def _build_raft(assembly: Assembly) -> ConsensusRole:
     from rostra.common.model.commands import check_proposal
     from rostra.consensus.core.timing import DEVELOPMENT_TIMING, scaled_timing
     from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
+    from rostra.v1 import raft_pb2_grpc
 
     settings, identity = assembly.settings, assembly.identity
     role = ConsensusRole(

@@ -12,7 +12,6 @@ from rostra.agent.config.merged import Merged
 from rostra.agent.config.raw_values import Diagnostics, did_you_mean
 from rostra.agent.config.roles import KEEPERS, SERVER_ROLES
 from rostra.agent.config.values import shown
-from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
 from rostra.common.programs.look_ups import KEYS, LookUp, kubeconfig_of, require_extra
 from rostra.common.shared_folder import own_folder
 from rostra.common.watches.plans import OF_THE_MESH, Plan, read_plan
@@ -191,6 +190,10 @@ def check_backups(merged: Merged, diagnostics: Diagnostics) -> None:
     values, origin = merged.values, merged.origin("backup.to")
     if "backup.keep" in merged.given and "backup.keep_daily" not in merged.given:  # the disk may have room for just this many
         merged.derive("backup.keep_daily", 0, merged.origin("backup.keep"))
+    if not any(key.startswith("backup.") for key in merged.given):
+        return
+    from rostra.common.backup.schedule import NOT_SEALED, bucket_and_prefix
+
     if values["backup.seal_to"] not in ("", NOT_SEALED):
         from rostra.common.backup.seal import public_key  # only a server that seals pays for it
 

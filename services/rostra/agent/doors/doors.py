@@ -13,7 +13,6 @@ from rostra.agent.config.addresses.machine import is_local, is_unspecified
 from rostra.agent.config.network import host_for_agents
 from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES
-from rostra.agent.doors.operators_servicer import OperatorsByCatalog
 from rostra.agent.doors.parts import SERVICES_OF, credentials
 from rostra.agent.doors.rights import DoorRights, ask_catalog
 from rostra.agent.node.metrics_port import MetricsPort
@@ -29,7 +28,6 @@ from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.hold_time import call_limit_s
 from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener, Peer
-from rostra.v1 import consensus_pb2_grpc
 
 if TYPE_CHECKING:
     from rostra.consensus.etcd.role import EtcdRole
@@ -84,6 +82,9 @@ def _asking(part: Role) -> Callable[[], bool]:
 
 def _server_port(assembly: Assembly, names: PeerNames, rights: DoorRights) -> Handlers:
     """Port 8300. Requests for a catalog in another process are forwarded, so that client agents find a catalog on every server."""
+    from rostra.agent.doors.operators_servicer import OperatorsByCatalog
+    from rostra.v1 import consensus_pb2_grpc
+
     settings, wiring = assembly.settings, assembly.wiring
     tickets = cast("ConsensusRole | EtcdRole", next(part for part in assembly.parts if part.name == "consensus")).ticket_check
     handlers, for_tokens = Handlers(), Handlers()

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Final, Protocol
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, may_belong_to, server_address
-from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
 from rostra.errors import NotServed, RostraError
@@ -18,6 +17,7 @@ from rostra.views.hub import Hub
 from rostra.views.upstreams import Upstream
 
 if TYPE_CHECKING:  # a client agent does not import consensus
+    from rostra.common.role_clients.consensus import ConsensusClient
     from rostra.consensus.service.engine import Engine
 
 RETRY_S: Final = 0.5

@@ -31,9 +31,8 @@ from rostra.common.model.proto import (
 )
 from rostra.common.model.servers import Datacenter
 from rostra.common.role_clients.calls import Repeat, ServerClient
-from rostra.common.role_clients.consensus import configuration_from_proto
 from rostra.common.role_clients.gossip import KEYS_TIMEOUT_S, KeyAction, KeyChange
-from rostra.v1 import catalog_pb2, common_pb2, gossip_pb2, raft_pb2
+from rostra.v1 import catalog_pb2, common_pb2, consensus_pb2, gossip_pb2, raft_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 T = TypeVar("T")
@@ -171,3 +170,24 @@ def blocking_s(options: ReadOptions) -> float:
 def result_from(value: T, meta: common_pb2.ReadMeta) -> Result[T]:
     """An answer with the freshness that the server said."""
     return Result(value, meta.index, meta.known_leader, meta.last_contact_ms, consistency_from_proto(meta.consistency))
+
+
+def configuration_from_proto(message: consensus_pb2.GetConfigurationResponse) -> Configuration:
+    """Converts a configuration, with the progress of the members for which the message has it."""
+    progress = {(one.id.node_id, one.id.store_id): one for one in message.progress}
+    members = [_member(member, progress.get((member.id.node_id, member.id.store_id))) for member in message.configuration.members]
+    level = message.configuration.level or 1
+    return Configuration(message.index, message.configuration.cluster_id, members, message.leader.node_id, message.engine, level)
+
+
+def _member(member: raft_pb2.RaftMember, progress: consensus_pb2.MemberProgress | None) -> RaftMember:
+    return RaftMember(
+        node_id=member.id.node_id,
+        store_id=member.id.store_id,
+        node_name=member.node_name,
+        address=member.address,
+        voter=member.suffrage == raft_pb2.SUFFRAGE_VOTER,
+        match_index=None if progress is None else progress.match_index,
+        last_contact_ms=None if progress is None else progress.last_contact_ms,
+        cannot_write=progress is not None and progress.cannot_write,
+    )

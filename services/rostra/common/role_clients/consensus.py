@@ -27,6 +27,7 @@ from rostra.common.model.consensus import (
 )
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
+from rostra.common.role_clients.catalog import configuration_from_proto
 from rostra.common.role_clients.streams import BidiStream, milliseconds
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
@@ -257,14 +258,6 @@ class AttachStream(BidiStream[consensus_pb2.AttachRequest, consensus_pb2.AttachR
                     pass  # content of a newer version
 
 
-def configuration_from_proto(message: consensus_pb2.GetConfigurationResponse) -> Configuration:
-    """Converts a configuration, with the progress of the members for which the message has it."""
-    progress = {(one.id.node_id, one.id.store_id): one for one in message.progress}
-    members = [_member(member, progress.get((member.id.node_id, member.id.store_id))) for member in message.configuration.members]
-    level = message.configuration.level or 1
-    return Configuration(message.index, message.configuration.cluster_id, members, message.leader.node_id, message.engine, level)
-
-
 def configuration_to_proto(configuration: Configuration) -> consensus_pb2.GetConfigurationResponse:
     """Converts a configuration back to its message."""
     return consensus_pb2.GetConfigurationResponse(
@@ -328,19 +321,6 @@ def _leadership(message: consensus_pb2.Leadership) -> Leadership:
         is_leader=message.is_leader,
         last_contact_ms=message.last_contact_ms,
         commit_index=message.commit_index,
-    )
-
-
-def _member(member: raft_pb2.RaftMember, progress: consensus_pb2.MemberProgress | None) -> RaftMember:
-    return RaftMember(
-        node_id=member.id.node_id,
-        store_id=member.id.store_id,
-        node_name=member.node_name,
-        address=member.address,
-        voter=member.suffrage == raft_pb2.SUFFRAGE_VOTER,
-        match_index=None if progress is None else progress.match_index,
-        last_contact_ms=None if progress is None else progress.last_contact_ms,
-        cannot_write=progress is not None and progress.cannot_write,
     )
 
 

@@ -19,6 +19,8 @@ NOT_COUNTED: Final = (
     "rostra.v1.CatalogStreamService.Write",
     "rostra.v1.KeyValueService.GetKeys",
     "rostra.v1.SessionService.RenewSessions",
+    # Takes bytes. It counts for itself.
+    "envoy.service.discovery.",
 )
 """Prefixes of the full names of methods."""
 LOWER_LIMITS: Final = {"rostra.v1.RegisterServiceRequest.checks": MAX_LOCAL_CHECKS + 1}

@@ -11,9 +11,12 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from typing import Final, TypeAlias
 
+import prometheus_client
 from msgspec import Struct
-from prometheus_client import Metric, generate_latest
+from prometheus_client import Metric
 from prometheus_client.registry import REGISTRY, Collector
+
+from rostra.common.first_use import first_use
 
 PREFIX: Final = "consul"
 QUANTILES: Final = (0.5, 0.9, 0.99)
@@ -155,7 +158,9 @@ def exposition(others: OtherMetrics) -> bytes:
     merged: dict[str, Metric] = {}
     for family in (*own_families(), *others.families):
         merged.setdefault(family.name, Metric(family.name, family.documentation, family.type)).samples.extend(family.samples)
-    return generate_latest(_Collector(lambda: [*merged.values(), *_families([*readings(), *others.readings])]))
+    with first_use("the text format of metrics"):
+        as_text = prometheus_client.generate_latest
+    return as_text(_Collector(lambda: [*merged.values(), *_families([*readings(), *others.readings])]))
 
 
 class _Family(Metric):

@@ -14,7 +14,8 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
-from prometheus_client import Gauge, Histogram, Metric, generate_latest
+import prometheus_client
+from prometheus_client import Gauge, Histogram, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import REGISTRY, Collector
 
@@ -91,6 +92,7 @@ class MetricsDoor:
     def __init__(self, address: str, readiness: Mapping[str, Callable[[], bool]]) -> None:
         self._address = address
         self._readiness = readiness
+        self._as_text = prometheus_client.generate_latest  # loaded at the start: this port will need it
         self._server: asyncio.Server | None = None
 
     async def start(self) -> None:
@@ -107,7 +109,7 @@ class MetricsDoor:
             self._server.close()
 
     async def metrics(self) -> bytes:
-        return generate_latest()
+        return self._as_text()
 
     def not_ready(self) -> list[str]:
         return [role for role, ready in self._readiness.items() if not ready()]

@@ -18,6 +18,7 @@ from prometheus_client import Counter, Gauge
 from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.common.watches.follower import Follower
 from rostra.common.watches.plans import Plan
+from rostra.errors import Unavailable
 from rostra.local.checks.dialing import Dialer, Streams
 from rostra.local.watches.handlers import handle
 
@@ -82,7 +83,7 @@ class Watches:
             await self._wait_for_handler(plan)
             try:
                 index, document = await self._ask(plan, follower)
-            except (OSError, ExchangeError) as error:
+            except (OSError, ExchangeError, Unavailable) as error:
                 failures.inc()
                 pause_s = follower.failed()
                 log.error("watch cannot read", extra={**_fields(plan), "error": error, "retry_in_s": pause_s})

@@ -9,6 +9,7 @@
 ``templates``  templated policies
 """
 
+from rostra.common.role_clients.access import AccessClient
 from rostra.gateway.api.acl.acl import AclEndpoints
 from rostra.gateway.api.acl.invitations import InvitationEndpoints
 from rostra.gateway.api.acl.logins import LoginEndpoints
@@ -19,10 +20,7 @@ from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.api.base.subject import Context
 
 
-def routes(context: Context, table: Table) -> list[Route]:
-    """There are none without access control. Then ``server/unserved`` answers these paths."""
-    if (api := context.backends.acl) is None:
-        return []
+def routes(context: Context, api: AccessClient, table: Table) -> list[Route]:
     subjects = (
         AclEndpoints(context, api),
         LoginEndpoints(context, api),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
@@ -13,20 +13,22 @@ from rostra.common.model.processes import NodeProcess
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import CatalogClient
-from rostra.common.role_clients.console import ConsoleClient
 from rostra.common.role_clients.dns import DnsClient
 from rostra.common.role_clients.events import EventClient
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
-from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
-from rostra.common.role_clients.snapshot import SnapshotClient
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.gateway.api.base.remote_datacenters import Datacenters
 from rostra.views.callers import Callers
 from rostra.views.reader import BarrierReader, BatchWriter
+
+if TYPE_CHECKING:
+    from rostra.common.role_clients.console import ConsoleClient
+    from rostra.common.role_clients.secrets import SecretsClient
+    from rostra.common.role_clients.snapshot import SnapshotClient
 
 Authorize = Callable[[GossipOperation, str], Awaitable[None]]
 """Asks the catalog whether the token of the present task may do an operation, on the named member if any. Raises ``PermissionDenied``."""
