@@ -18,7 +18,8 @@
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process
 ``node``         how the processes of a node know and reach each other
 ``tokens``       the tokens that the agent acts for
-``process``      starts all roles in order, runs them, stops them in reverse; with ``open_files``, a warning at the limit
+``process``      starts all roles in order, runs them, stops them in reverse
+``housekeeping`` the slow timer; open files, lag of the event loop, garbage
 ``workers``      further processes that answer DNS
 ``supervision``  notifies the service manager (systemd); ``sandbox`` reports if its sandbox falsifies script checks
 ``control``      what AgentService can do with the process: information, join, leave, reload; with ``host``, facts about the machine

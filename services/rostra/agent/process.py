@@ -12,9 +12,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from rostra.agent.open_files import watch_open_files
+from rostra.agent.housekeeping import keep_house
 from rostra.common.telemetry.garbage import disable_full_collections
-from rostra.common.telemetry.metrics import watch_loop
 from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
@@ -99,11 +98,6 @@ class Process:
         self._failure: BaseException | None = None
         self._tasks: dict[Role | Door, asyncio.Task[None]] = {}
 
-    @property
-    def readiness(self) -> Mapping[str, Callable[[], bool]]:
-        """For each role name, a function that returns whether the role is ready."""
-        return readiness(self._roles)
-
     def end(self) -> None:
         """Makes ``run`` stop the roles and return."""
         self._stopping.set()
@@ -114,7 +108,7 @@ class Process:
         try:
             await self._start()
             on_started()
-            disable_full_collections()  # watch_loop collects it while the process is idle
+            disable_full_collections()  # keep_house runs them while the process is idle
             await self._run_roles()
         finally:
             await self._stop()
@@ -127,11 +121,8 @@ class Process:
 
     async def _run_roles(self) -> None:
         self._tasks = {role: asyncio.create_task(role.run(), name=role.name) for role in self._roles}
-        end = asyncio.create_task(self._wait_for_end(), name="end")
-        watches = [
-            asyncio.create_task(watch_loop(self.readiness), name="loop watch"),
-            asyncio.create_task(watch_open_files(), name="watch of open files"),
-        ]
+        end = asyncio.create_task(self._stopping.wait(), name="end")
+        chores = asyncio.create_task(keep_house(readiness(self._roles)), name="housekeeping")
         try:
             done, _ = await asyncio.wait([*self._tasks.values(), end], return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -141,11 +132,8 @@ class Process:
                     bug = None if isinstance(self._failure, RostraError) else error
                     log.error("role failed, so the process ends", extra={"role": task.get_name(), "error": self._failure}, exc_info=bug)
         finally:
-            for task in (end, *watches):
+            for task in (end, chores):
                 await _end(task)
-
-    async def _wait_for_end(self) -> None:
-        await self._stopping.wait()
 
     async def _stop(self) -> None:
         """Stops the parts that face clients, then the others, each group in reverse order of start. Each part has ended before the next one
@@ -162,7 +150,7 @@ class Process:
         self._started.clear()
 
 
-async def _end(task: asyncio.Task[None]) -> None:
+async def _end(task: asyncio.Task[object]) -> None:
     task.cancel()
     await asyncio.wait([task], timeout=STOP_LIMIT_S)
 

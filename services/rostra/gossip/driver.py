@@ -133,8 +133,8 @@ class Driver:
 
     def _arm_timer(self) -> None:
         deadline = self._core.deadline
-        if self._timer_at <= deadline:
-            return  # the timer fires too early at worst, and is then set again
+        if deadline in (self._timer_at, math.inf):
+            return  # a timer that is left does no harm
         if self._timer is not None:
             self._timer.cancel()
         self._timer = self._loop.call_at(deadline, self._on_timer)

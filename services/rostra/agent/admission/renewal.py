@@ -9,6 +9,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from rostra.agent.admission.report_times import LONGEST_PAUSE_S
 from rostra.agent.admission.reporter import RENEWALS, Failures, Reporter, note_renewal
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
+from rostra.agent.housekeeping import ROUND_S, next_round
 from rostra.agent.process import Part
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
@@ -65,6 +67,8 @@ class Renewal(Part):
         self._stamps: Stamps = {}
         self._servers: dict[str, Member] = {}
         self._servers_changed = asyncio.Event()
+        self._news = asyncio.Event()
+        """A report may have become due."""
         self._is_stored = False
         """Whether ``node.json`` has the present servers."""
         self._issued_by = self._keys.authority_name()
@@ -91,9 +95,9 @@ class Renewal(Part):
                 tasks.create_task(self._reporter.run(), name="renewal: reports")
             while True:
                 self._follow_files()
-                if self._reporter is not None:
-                    self._reporter.look(self._servers.values(), len(self._members))
-                await asyncio.sleep(LOOK_S)
+                waits = self._reporter is not None and self._reporter.look(self._servers.values(), len(self._members))
+                is_urgent = waits or self._gossip is None or self._is_due_soon()  # without gossip, another process writes the files
+                await (asyncio.sleep(LOOK_S) if is_urgent else next_round(self._news))
 
     def _follow_files(self) -> None:
         stamps = stamps_of([self._keys.folder.certificate, self._keys.folder.authority, self._keys.folder.client_authorities])
@@ -120,6 +124,7 @@ class Renewal(Part):
                         continue
                     self._is_stored = False
                     self._servers_changed.set()
+                    self._news.set()
             except RostraError:
                 pass  # gossip runs in this process, so it starts or stops
             await asyncio.sleep(LOOK_S)
@@ -135,7 +140,11 @@ class Renewal(Part):
         pause_s = LOOK_S
         while True:
             self._servers_changed.clear()
-            pause_s = LOOK_S if await self._attempt() else min(2 * pause_s, LONGEST_PAUSE_S)
+            is_done = await self._attempt()
+            pause_s = LOOK_S if is_done else min(2 * pause_s, LONGEST_PAUSE_S)
+            if is_done and not self._is_due_soon():
+                await next_round(self._servers_changed)
+                continue
             try:
                 async with asyncio.timeout(pause_s * random.uniform(0.7, 1.0)):
                     await self._servers_changed.wait()
@@ -167,6 +176,7 @@ class Renewal(Part):
             if is_due or (self._identity.server and not self._has_checked):
                 is_new = await asyncio.to_thread(self._keys.certify_server, self._names, self._identity.address, is_due=is_due)
                 self._has_checked = reporter.times.is_owed = True
+                self._news.set()
                 self._follow_files()
                 if is_new:
                     note_renewal(self._own)
@@ -177,6 +187,9 @@ class Renewal(Part):
     @property
     def _lifetime(self) -> Lifetime:
         return self._own.material.lifetimes[0]
+
+    def _is_due_soon(self) -> bool:
+        return self._lifetime.is_due(utc_now() + timedelta(seconds=ROUND_S))
 
     def _issuers(self) -> list[Issuer]:
         return [issuer for each in self._servers.values() if each.status is MemberStatus.ALIVE and (issuer := issuer_of(each))]

@@ -93,8 +93,8 @@ class Reporter:
         self._failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._refused_since: float | None = None
 
-    def look(self, servers: Collection[Member], members: int) -> None:
-        """Starts a report if one is due. ``servers`` are those in gossip, in any state."""
+    def look(self, servers: Collection[Member], members: int) -> bool:
+        """Starts a report if one is due. Returns whether one is wanted, now or soon. ``servers`` are those in gossip, in any state."""
         identity, now = self._identity, time.monotonic()
         living = [each for each in servers if each.status is MemberStatus.ALIVE]
         self.times.members = 0 if identity.server else members
@@ -105,8 +105,10 @@ class Reporter:
             has_need = not self._sees_others and any(each.status is MemberStatus.FAILED for each in servers)
         else:
             has_need = not self._sees_others or self._is_certificate_due()
-        if self.times.is_due(now, has_need=has_need, has_news=any(epoch_of(each) > self._epoch for each in living)):
+        has_news = any(epoch_of(each) > self._epoch for each in living)
+        if self.times.is_due(now, has_need=has_need, has_news=has_news):
             self._due.set()
+        return has_need or has_news or self.times.is_owed
 
     async def run(self) -> None:
         """Runs until cancelled."""

@@ -19,6 +19,7 @@ from grpc import aio
 
 from rostra.agent.config.roles import CLIENT_ROLES, SERVER_ROLES
 from rostra.agent.config.values import ALL_ROLES
+from rostra.agent.housekeeping import next_round
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
 from rostra.agent.process import Part
@@ -113,7 +114,8 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
         return self._roster.processes
 
     async def run(self) -> None:
-        await run_until_first_ends(look=self._keep_looking(), probe=self._keep_probing())
+        looking = self._keep_looking()
+        await (run_until_first_ends(look=looking, probe=self._keep_probing()) if self._elsewhere else looking)
 
     async def Report(self, requests: Any, context: Any) -> AsyncIterator[ReportResponse]:  # noqa: N802
         stream = _Stream()
@@ -220,20 +222,22 @@ class Relay(processes_pb2_grpc.ProcessServiceServicer, Part):
             order.take(process_id, OrderOutcome(error=reason))
 
     async def _keep_looking(self) -> None:
+        self._roster.report(self._own.describe())
         while True:
-            for process in self.processes():
+            for process in self._roster.processes:
                 if process.id in self._streams and process.state == ProcessState.DOWN.value:
                     self._part_with(process.id, process.reason)
             await self._store()
             await self._announce()
-            await asyncio.sleep(LOOK_S)
+            # The roster counts looks as seconds, which matters only for other processes.
+            await (asyncio.sleep(LOOK_S) if self._elsewhere or len(self._roster.processes) > 1 else next_round())
             self._roster.report(self._own.describe())
             self._roster.look()
 
     async def _announce(self) -> None:
         """A failure is tried again at the next look."""
         tags = dict(self.tags)
-        if troubles := trouble_tag(each for process in self.processes() for each in troubles_of(process)):
+        if troubles := trouble_tag(each for process in self._roster.processes for each in troubles_of(process)):
             tags[TROUBLE_TAG] = troubles
         if tags == self._announced:
             return

@@ -5,7 +5,6 @@ Open connections outlive their certificates. So without a report, the first sign
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -14,6 +13,7 @@ from typing import Final, Protocol
 
 from prometheus_client import Gauge
 
+from rostra.agent.housekeeping import next_round
 from rostra.agent.process import Part
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import utc_now
@@ -23,7 +23,6 @@ from rostra.errors import RostraError
 
 log = logging.getLogger("rostra.agent")
 
-LOOK_S: Final = 1.0
 SHORTEST_PAUSE: Final = timedelta(minutes=1)
 LONGEST_PAUSE: Final = timedelta(hours=1)
 """A message is repeated after a tenth of the time that is left, within these limits."""
@@ -78,7 +77,7 @@ class ExpiryWatch(Part):
     async def run(self) -> None:
         while True:
             await self.look()
-            await asyncio.sleep(LOOK_S)
+            await next_round()
 
     async def stop(self) -> None:
         TLS.watch(_OWN, lambda: None)

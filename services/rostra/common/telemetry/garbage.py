@@ -28,7 +28,8 @@ LONG_S: Final = 0.01
 
 
 class Garbage:
-    """Runs the collections. Call ``collect_due`` about every 0.5 s. The interpreter itself collects only the young generations."""
+    """Runs the collections. Call ``collect_due`` about every 0.5 s while the process is busy.
+    The interpreter itself collects only the young generations."""
 
     def __init__(self, now: float) -> None:
         self._young_at = self._old_at = self._all_at = now

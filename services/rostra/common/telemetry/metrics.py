@@ -10,33 +10,21 @@ import asyncio
 import errno
 import os
 import re
-import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import prometheus_client
-from prometheus_client import Gauge, Histogram, Metric
+from prometheus_client import Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import REGISTRY, Collector
 
-from rostra.common.telemetry.garbage import Garbage
-from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
 from rostra.errors import AddressTaken, RostraError
 
 TEXT_FORMAT: Final = "text/plain; version=0.0.4; charset=utf-8"
 """The version of Prometheus' text format that every client supports. Version 1.0.0 differs only in names that rostra does not use."""
-LAG_PERIOD_S: Final = 0.5
 REQUEST_TIMEOUT_S: Final = 5.0
 MAX_HEAD_BYTES: Final = 8192
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(ms)?")
-
-_LAG = Histogram(
-    "rostra_loop_lag_seconds",
-    "How late the event loop came to a timer",
-    buckets=(0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3),
-)
-_READY = Gauge("rostra_role_ready", "Whether the role is ready", ["role"])
-_TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
 
 
 def expose_stats(role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]) -> Callable[[], None]:
@@ -44,25 +32,6 @@ def expose_stats(role: str, stats: Callable[[], Mapping[str, Mapping[str, str]]]
     collector = StatsCollector(role, stats)
     REGISTRY.register(collector)
     return lambda: REGISTRY.unregister(collector)
-
-
-async def watch_loop(readiness: Mapping[str, Callable[[], bool]]) -> None:
-    """Measures the lag of the event loop, and runs due garbage collections between two measurements. Runs until cancelled."""
-    loop = asyncio.get_running_loop()
-    turn, garbage = 0, Garbage(loop.time())
-    while True:
-        used_s, own_s, due = time.process_time(), time.thread_time(), loop.time() + LAG_PERIOD_S
-        await asyncio.sleep(LAG_PERIOD_S)
-        lag_s = max(0.0, loop.time() - due)
-        _LAG.observe(lag_s)
-        for role in SATURATIONS.keys() & readiness.keys():
-            RUNTIME.add(SATURATIONS[role], min(1.0, (time.thread_time() - own_s) / (LAG_PERIOD_S + lag_s)))
-        garbage.collect_due(loop.time(), (time.process_time() - used_s) / LAG_PERIOD_S)
-        turn += 1
-        if turn % 20 == 0:
-            for role, ready in readiness.items():
-                _READY.labels(role).set(ready())
-            _TASKS.set(len(asyncio.all_tasks()))
 
 
 class StatsCollector(Collector):

@@ -10,7 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from rostra.common.telemetry import garbage, metrics
+from rostra.agent import housekeeping
+from rostra.common.telemetry import garbage
 from rostra.common.telemetry.garbage import ALL_S, OLD_S, PATIENCE, YOUNG_S, Garbage
 from tests.support.waiting import until
 
@@ -86,10 +87,10 @@ def test_much_that_lives_is_set_aside_and_little_is_not(monkeypatch: pytest.Monk
 
 
 async def test_a_running_process_does_so(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(metrics, "LAG_PERIOD_S", 0.001)
+    monkeypatch.setattr(housekeeping, "LAG_PERIOD_S", 0.001)
     monkeypatch.setattr(garbage, "OLD_S", 0.0)
     dead = dead_in_the_oldest_generation()
-    watching = asyncio.create_task(metrics.watch_loop({}))
+    watching = asyncio.create_task(housekeeping.keep_house({}))
     await until(lambda: dead() is None)
     watching.cancel()
     with contextlib.suppress(asyncio.CancelledError):

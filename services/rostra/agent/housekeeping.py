@@ -1,0 +1,91 @@
+"""The slow timer of a process, and the chores that belong to no part: open files, lag of the event loop, garbage.
+
+A wake-up costs an idle process more than the work that follows it. So all that must only be looked at now and then awaits ``next_round``,
+and runs in the same turn of the event loop (docs/design/processes.md#housekeeping).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import errno
+import logging
+import os
+import resource
+import time
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from prometheus_client import Gauge, Histogram
+
+from rostra.common.telemetry.garbage import IDLE, Garbage
+from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
+
+log = logging.getLogger("rostra.agent")
+
+ROUND_S: Final = 2.0
+LAG_PERIOD_S: Final = 0.5
+"""For a process that is busy, or has consensus or the catalog."""
+GAUGES_S: Final = 10.0
+WARN_S: Final = 60.0
+"""Shortest time between two warnings about open files."""
+
+_LAG = Histogram(
+    "rostra_loop_lag_seconds",
+    "How late the event loop came to a timer",
+    buckets=(0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3),
+)
+_READY = Gauge("rostra_role_ready", "Whether the role is ready", ["role"])
+_TASKS = Gauge("rostra_tasks", "asyncio tasks of the process")
+
+
+async def next_round(news: asyncio.Event | None = None) -> None:
+    """Waits for the next round, or until ``news`` is set, which it then clears."""
+    now = asyncio.get_running_loop().time()
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout_at(_round_after(now)):
+            await (news or asyncio.Event()).wait()
+    if news is not None:
+        news.clear()
+
+
+def _round_after(now: float) -> float:
+    """A timer may fire a millisecond early, which must not lead to the same round again."""
+    return ((now + 0.002) // ROUND_S + 1) * ROUND_S
+
+
+async def keep_house(readiness: Mapping[str, Callable[[], bool]]) -> None:
+    """Runs until it is cancelled. The garbage is collected between two measurements of the lag."""
+    loop = asyncio.get_running_loop()
+    garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness.keys()
+    busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S
+    while True:
+        used_s, own_s, began = time.process_time(), time.thread_time(), loop.time()
+        due = began + LAG_PERIOD_S if saturated or busy >= IDLE else _round_after(began)
+        await asyncio.sleep(due - began)
+        now = max(due, loop.time())
+        _LAG.observe(now - due)
+        for role in saturated:
+            RUNTIME.add(SATURATIONS[role], min(1.0, (time.thread_time() - own_s) / (now - began)))
+        busy = (time.process_time() - used_s) / (now - began)
+        garbage.collect_due(now, busy)
+        if now - shown_at >= GAUGES_S:
+            shown_at = now
+            for role, ready in readiness.items():
+                _READY.labels(role).set(ready())
+            _TASKS.set(len(asyncio.all_tasks()))
+        if now - warned_at >= WARN_S and is_at_limit():
+            warned_at = now
+            limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+            log.warning("the limit of open files is reached: new connections are refused",
+                        extra={"limit": limit, "advice": "raise it: ulimit -n, or LimitNOFILE= of systemd"})  # fmt: skip
+
+
+def is_at_limit() -> bool:
+    """Whether this process (EMFILE) or the whole machine (ENFILE) can open no more files. The kernel then refuses new connections, and
+    neither the event loop nor gRPC reports that."""
+    try:
+        os.close(os.open("/", os.O_PATH | os.O_CLOEXEC))
+    except OSError as error:
+        return error.errno in (errno.EMFILE, errno.ENFILE)
+    return False
