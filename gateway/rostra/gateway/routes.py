@@ -8,14 +8,18 @@ from __future__ import annotations
 from importlib import import_module
 from typing import Any
 
-from rostra.gateway.api import agent, discovery, kv, queries
-from rostra.gateway.api.base.route import Table
+from rostra.gateway.api import agent, discovery
+from rostra.gateway.api.base.route import Route, Table
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.api.discovery.all_datacenters import AllDatacenters
+from rostra.gateway.api.kv.keys import KeyEndpoints
+from rostra.gateway.api.kv.sessions import SessionEndpoints
+from rostra.gateway.api.kv.transactions import TransactionEndpoint
 from rostra.gateway.api.operator.coordinates import CoordinateEndpoints
 from rostra.gateway.api.operator.node_coordinates import NodeCoordinates
 from rostra.gateway.api.operator.status import StatusReads
+from rostra.gateway.api.queries.queries import QueryEndpoints
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
 
@@ -27,17 +31,26 @@ def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, R
     context, table = Context(backends, settings, reads.query_slots), Table()
     catalog = AllDatacenters(context, reads)
     table.add(discovery.routes(context, catalog))
-    table.add(kv.routes(context, catalog))
+    table.add(KeyEndpoints(context, catalog).routes())
+    table.add(SessionEndpoints(context).routes(catalog))
+    table.add(TransactionEndpoint(context).routes())
     table.add_later(r"/$|/v1/openapi\.", lambda: _module("openapi").Pages(table).routes())
-    table.add(queries.routes(context))
+    table.add(QueryEndpoints(context).routes())
     table.add(CoordinateEndpoints(context, nodes).routes())
-    table.add_later("/v1/operator/|/v1/snapshot", lambda: _module("api.operator.routes").routes(context))
+    table.add_later("/v1/operator/|/v1/snapshot", lambda: _of_operators(context))
     table.add(StatusReads(context).routes())
     table.add(agent.routes(context))
     table.add_later("/v1/console/", lambda: _module("console.endpoints").ConsoleEndpoints(context, nodes).routes())
     if backends.acl is not None:  # otherwise ``server/unserved`` answers these paths
         table.add_later("/v1/acl/|/v1/internal/acl/", lambda: _module("api.acl").routes(context, backends.acl, table))
     return table, reads
+
+
+def _of_operators(context: Context) -> list[Route]:
+    from rostra.gateway.api.operator import autopilot, keyring, raft, secrets, snapshot
+
+    subjects = keyring.KeyringEndpoints, secrets.SecretsEndpoints, raft.RaftOperator, autopilot.AutopilotEndpoints
+    return [route for subject in (*subjects, snapshot.SnapshotEndpoints) for route in subject(context).routes()]
 
 
 def _module(name: str) -> Any:

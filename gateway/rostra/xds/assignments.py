@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.part import Part
 from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
 from rostra.views.reader import Reader, Reading
@@ -78,7 +79,7 @@ class _Shared:
         self.watchers: dict[Watcher, None] = {}
 
 
-class Assignments:
+class Assignments(Part):
     """A part of the process. ``reader_for`` returns the views as a token may see them, and ``refusal`` the reason why a
     token can find no instance of a service (``rostra.xds.access``)."""
 
@@ -112,9 +113,6 @@ class Assignments:
         """Whether a server answers and knows a leader."""
         return self._reader.contact.known_leader
 
-    async def start(self) -> None:
-        """Does nothing: the gRPC port serves the clients."""
-
     async def run(self) -> None:
         async with asyncio.TaskGroup() as tasks:
             self._tasks = tasks
@@ -125,9 +123,6 @@ class Assignments:
                 except RostraError:
                     await asyncio.sleep(RETRY_S)
             await asyncio.get_running_loop().create_future()
-
-    async def stop(self) -> None:
-        """Does nothing: the streams end with the gRPC port."""
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         return {"xds": {"names": str(len(self._shared))}}

@@ -13,7 +13,7 @@
 ``wiring``       channels between the roles: in this process or to an address
 ``compose``      builds the roles from the settings
 ``doors``        builds the gRPC listeners
-``assembly``     the objects that the builders share; ``parts`` gives views and server search the interface of a role
+``assembly``     the objects that the builders share
 ``upstream``     how this process finds and asks servers
 ``watch_gateway`` the HTTP API for watches, if the gateway role is in another process
 ``node``         how the processes of a node know and reach each other

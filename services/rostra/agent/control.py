@@ -9,7 +9,7 @@ import platform
 import resource
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from typing import Final, Protocol
+from typing import Final
 
 from rostra.agent.config import Settings
 from rostra.agent.config.settings import AclTokens
@@ -20,7 +20,8 @@ from rostra.agent.node.own import LAST_ANSWER_S
 from rostra.agent.process import Role
 from rostra.common.access.operations import GossipOperation
 from rostra.common.model.identity import Identity
-from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.members import MemberStatus
+from rostra.common.role_clients.gossip import GossipClient
 from rostra.errors import RostraError
 from rostra.v1.agent_pb2 import StreamLogsResponse
 from rostra.v1.processes_pb2 import ProcessOrder
@@ -29,22 +30,6 @@ from rostra.version import VERSION
 log = logging.getLogger("rostra.agent")
 
 LEAVE_LIMIT_S: Final = 30.0
-
-
-class Gossip(Protocol):
-    """The methods of the gossip client that this module uses."""
-
-    async def join(self, addresses: Sequence[str], pool: str = "lan") -> int: ...
-
-    async def list_members(
-        self, pool: str = "lan", status: MemberStatus | None = None, timeout_s: float | None = None
-    ) -> tuple[Sequence[Member], bool]: ...
-
-    async def leave(self, pool: str | None = None) -> None: ...
-
-    async def force_leave(self, name: str, prune: bool = False, pool: str = "lan") -> None: ...
-
-    async def stats(self) -> Mapping[str, Mapping[str, str]]: ...
 
 
 class Control:
@@ -56,7 +41,7 @@ class Control:
     def __init__(
         self,
         identity: Identity,
-        gossip: Gossip,
+        gossip: GossipClient,
         *,
         config_json: Callable[[], str],
         reload: Callable[[], Awaitable[tuple[Sequence[str], Sequence[str]]]],

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from rostra.agent.config.settings import Settings
-from rostra.agent.process import Part
+from rostra.common.part import Part
 
 LOOK_S: Final = 1.0
 

@@ -22,7 +22,7 @@ import sys
 import uuid
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
 import uvloop
 from msgspec.structs import replace
@@ -43,7 +43,7 @@ from rostra.agent.workers import end_with_parent
 from rostra.common.access.modes import enforces
 from rostra.common.model.identity import Identity
 from rostra.common.process_limits import set_agent_limits, shared_opener
-from rostra.common.role_clients.gossip import GossipClient, GossipStatus
+from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.shared_folder import is_in_consuls
 from rostra.common.telemetry import logs
 from rostra.common.telemetry.report import log_metrics
@@ -110,12 +110,6 @@ def main(argv: Sequence[str], role: str | None) -> int:
     return EXIT_FAILED
 
 
-class GossipIdentity(Protocol):
-    """The methods of the gossip client that provide the node identity."""
-
-    async def get_status(self, timeout_s: float = ...) -> GossipStatus: ...
-
-
 async def _gossip_enforces(gossip: GossipClient, node: str) -> bool:
     """Whether the gossip role of the node, in another process, enforces access control. Retries until it answers."""
     while True:
@@ -127,14 +121,6 @@ async def _gossip_enforces(gossip: GossipClient, node: str) -> bool:
             await asyncio.sleep(IDENTITY_RETRY_S)
         else:
             return any(member.name == node and enforces(member.tags) for member in members)
-
-
-class Stoppable(Protocol):
-    """The actions that a signal can start."""
-
-    async def leave(self, *, is_for_all: bool = ...) -> None: ...
-
-    async def stop(self) -> None: ...
 
 
 class _Agent:
@@ -247,7 +233,7 @@ class _Agent:
             server=settings.server.enabled,
         )
 
-    async def _fetch_identity(self, gossip: GossipIdentity) -> Identity:
+    async def _fetch_identity(self, gossip: GossipClient) -> Identity:
         """Gets the identity of the node from gossip in another process, and retries until it answers. Raises ``RostraError`` if the
         configuration names a different node."""
         has_logged = False
@@ -270,7 +256,7 @@ class _Agent:
                 raise RostraError(f"{key} is configured as {mine!r}, but gossip reports {theirs!r} for this node")
         return identity
 
-    def _listen_to_signals(self, control: Stoppable) -> None:
+    def _listen_to_signals(self, control: Control) -> None:
         join = self._loaded.settings.join
 
         is_agent = self._role is None

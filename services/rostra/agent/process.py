@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 from rostra.agent.housekeeping import keep_house
@@ -53,38 +52,12 @@ class Role(Protocol):
         ...
 
 
-class Part:
-    """A ``Role`` that by default is always ready, opens and closes nothing, and has no numbers."""
-
-    @property
-    def ready(self) -> bool:
-        return True
-
-    async def start(self) -> None:
-        pass
-
-    async def stop(self) -> None:
-        pass
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
-
-
 class Door(Protocol):
     """A listener that is open while the roles run."""
 
     async def start(self) -> None: ...
 
     async def stop(self) -> None: ...
-
-
-def readiness(roles: Iterable[Role]) -> Mapping[str, Callable[[], bool]]:
-    """For each role name, a function that returns whether the role is ready."""
-    return {role.name: partial(_is_ready, role) for role in roles}
-
-
-def _is_ready(role: Role) -> bool:
-    return role.ready
 
 
 class Process:
@@ -122,7 +95,7 @@ class Process:
     async def _run_roles(self) -> None:
         self._tasks = {role: asyncio.create_task(role.run(), name=role.name) for role in self._roles}
         end = asyncio.create_task(self._stopping.wait(), name="end")
-        chores = asyncio.create_task(keep_house(readiness(self._roles)), name="housekeeping")
+        chores = asyncio.create_task(keep_house(self._roles), name="housekeeping")
         try:
             done, _ = await asyncio.wait([*self._tasks.values(), end], return_when=asyncio.FIRST_COMPLETED)
             for task in done:

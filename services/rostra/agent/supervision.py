@@ -19,7 +19,8 @@ import time
 from collections.abc import MutableMapping, Sequence
 from typing import Final
 
-from rostra.agent.process import Part, Role
+from rostra.agent.process import Role
+from rostra.common.part import Part
 
 log = logging.getLogger("rostra.agent")
 

@@ -7,8 +7,9 @@ import importlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from rostra.agent.process import Part, Role
+from rostra.agent.process import Role
 from rostra.common.first_use import first_use
+from rostra.common.part import Part
 
 if TYPE_CHECKING:
     from rostra.gateway.role import GatewayRole

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 from collections.abc import Iterator
 from typing import IO, Final
 
@@ -25,6 +24,8 @@ def _unnamed_file() -> IO[bytes]:
     refuse it. The folder for temporary files is the last choice, because it may be on a disk."""
     with contextlib.suppress(AttributeError, OSError):
         return open(os.memfd_create("rostra"), "wb")
+    import tempfile
+
     with contextlib.suppress(OSError):
         return tempfile.TemporaryFile(dir=IN_MEMORY)
     return tempfile.TemporaryFile()

@@ -57,9 +57,7 @@ def import_agent(more: Callable[[], object] = lambda: None) -> None:
     made ready to be shared."""
     for module in MODULES:
         import_module(f"rostra.{module}")
-    composition = sys.modules["rostra.agent.compose.composition"]
-    for module in (*composition.LATE_LIBRARIES, *composition.LATE_IN_GATEWAY):
-        import_module(module)
+    import_module("rostra.agent.compose.composition").load_early(["gateway"])
     for codec in ("ascii", "idna"):
         "a".encode(codec)
     import_module("rostra.agent.config").load(["-dev"], {})

@@ -14,11 +14,11 @@ from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
 from rostra.agent.admission.keys import NodeKeys
 from rostra.agent.admission.servers import admission_addresses
 from rostra.agent.config import Settings
-from rostra.agent.process import Part
 from rostra.agent.tls.authority import fingerprint, first_certificate
 from rostra.agent.tls.connector import CertificateNames
 from rostra.common.admission.invitation import Invite
 from rostra.common.client_tls import client_context
+from rostra.common.part import Part
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 
 log = logging.getLogger("rostra.agent")

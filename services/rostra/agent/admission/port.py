@@ -15,8 +15,8 @@ import msgspec
 from prometheus_client import Counter
 
 from rostra.agent.admission.exchange import ANSWER_S, MAX_LINE_BYTES, Answer, Request
-from rostra.agent.process import Part
 from rostra.common.listening import bind_port
+from rostra.common.part import Part
 
 log = logging.getLogger("rostra.agent")
 

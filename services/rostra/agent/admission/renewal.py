@@ -21,7 +21,6 @@ from rostra.agent.admission.reporter import RENEWALS, Failures, Reporter, note_r
 from rostra.agent.config import Settings
 from rostra.agent.file_watch import Stamps, stamps_of
 from rostra.agent.housekeeping import ROUND_S, next_round
-from rostra.agent.process import Part
 from rostra.agent.tls.authority import first_certificate
 from rostra.agent.tls.certificates import ProcessCertificates
 from rostra.agent.tls.connector import CertificateNames
@@ -34,6 +33,7 @@ from rostra.common.model.admission import Issuer, issuer_of
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import is_server
+from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members
 from rostra.errors import RostraError, Unavailable
 

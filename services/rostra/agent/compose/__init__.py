@@ -8,5 +8,5 @@
 ``admission``    builds the admission port, and the catalog's settings for admission
 ``catalog``      builds the catalog role
 ``answering``    builds the views, and the roles that answer from them: local, dns and gateway
-``dns``          settings of the dns role; ``gateway`` has those of the gateway, ``rates`` those of the rate limits
+``dns``          settings of the dns role; ``gateway`` has those of the gateway
 """

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from rostra.agent.assembly import Assembly
 from rostra.agent.config import Settings
 from rostra.agent.node.node import NodeServicer
-from rostra.agent.parts import ServersPart, ViewsPart
 from rostra.agent.tls.contexts import AgentTls, server_context
 from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenters
 from rostra.agent.upstream.judge import CatalogJudge
@@ -25,6 +24,7 @@ from rostra.common.first_use import made_at_first_use
 from rostra.common.listening import UNIX
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.part import Part
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
 from rostra.common.role_clients.catalog import CatalogClient
@@ -37,7 +37,7 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.shared_folder import is_in_consuls
-from rostra.errors import ConfigError
+from rostra.errors import ConfigError, RostraError
 from rostra.v1 import agent_pb2_grpc, dns_pb2_grpc, event_pb2_grpc, processes_pb2_grpc
 from rostra.views.callers import DownPolicy, present_caller
 from rostra.views.hub import Hub
@@ -82,7 +82,7 @@ def _build_views(assembly: Assembly) -> None:
         if assembly.servers_by_gossip is None:
             assembly.servers_by_gossip = ServersByGossip(assembly.gossip(), assembly.identity, assembly.wiring.connector, _joins(settings))
         upstreams = assembly.servers_by_gossip
-        assembly.parts.append(ServersPart(assembly.servers_by_gossip))
+        assembly.parts.append(assembly.servers_by_gossip)
     role = next(name for name in ("gateway", "dns", "local") if name in settings.roles.run)
     hold_s = settings.server.rpc_hold_timeout_s
 
@@ -105,12 +105,32 @@ def _build_views(assembly: Assembly) -> None:
 
         set_recovery()
         tokens.listen(set_recovery)
-    assembly.parts.append(ViewsPart(assembly.hub))
+    assembly.parts.append(_ViewsPart(hub))
     assembly.control.authorize = CatalogJudge(servers, hub.callers).authorize
     assembly.datacenters = DatacenterViews(assembly.identity.datacenter, CatalogClient(servers), make_hub)
     hub.follow_datacenters(assembly.datacenters.take)
     if role != "local":  # there, only watches need them
         assembly.parts.append(assembly.datacenters)
+
+
+class _ViewsPart(Part):
+    """Runs the hub."""
+
+    name = "views"
+
+    def __init__(self, hub: Hub) -> None:
+        self._hub = hub
+
+    @property
+    def ready(self) -> bool:
+        return self._hub.ready
+
+    async def run(self) -> None:
+        await self._hub.run()
+        raise RostraError("the views ended unexpectedly")
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return self._hub.stats()
 
 
 def _queries(assembly: Assembly) -> QueryClient:

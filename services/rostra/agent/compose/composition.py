@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from rostra.agent.assembly import Assembly
 from rostra.agent.compose.node import build_node
-from rostra.agent.compose.rates import rate_settings
 from rostra.agent.compose.telemetry import build_telemetry
 from rostra.agent.config import Settings
 from rostra.agent.doors.doors import build_doors
@@ -24,19 +23,28 @@ from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tokens import AgentTokens
 from rostra.common.model.addresses import host_port
+from rostra.common.rpc.rates import RateSettings
 from rostra.v1 import gossip_pb2_grpc
 
 if TYPE_CHECKING:
     from rostra.consensus.etcd.role import EtcdRole
     from rostra.consensus.raft.role import ConsensusRole
 
-LATE_LIBRARIES: Final = ("re2", "prometheus_client.exposition")
-LATE_IN_GATEWAY: Final = (
-    "rostra.gateway.api.acl", "rostra.gateway.api.operator.routes", "rostra.gateway.console.endpoints", "rostra.gateway.console.pages",
-    "rostra.gateway.openapi", "rostra.xds.client", "rostra.xds.endpoints", "rostra.common.role_clients.console",
-    "rostra.common.role_clients.secrets", "rostra.common.role_clients.snapshot",
-)  # fmt: skip
-"""A client agent loads these at first use."""
+LATE: Final = {
+    "": ("re2", "prometheus_client.exposition"),
+    "gateway": (
+        *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "raft", "secrets", "snapshot")),
+        *(f"rostra.common.role_clients.{name}" for name in ("console", "secrets", "snapshot")),
+        *(f"rostra.gateway.{name}" for name in ("api.acl", "console.endpoints", "console.pages", "openapi")),
+        *("rostra.xds.client", "rostra.xds.endpoints"),
+    ),
+}
+"""The modules that come at first use, by the role that needs them; without a name: any role."""
+
+
+def load_early(roles: Sequence[str]) -> None:
+    for module in (module for role in ("", *roles) for module in LATE.get(role, ())):
+        import_module(module)
 
 
 def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
@@ -49,7 +57,7 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
     build_node(assembly)
 
     def set_rates(new: Settings) -> None:
-        assembly.rates.configure(rate_settings(new, has_catalog="catalog" in run))
+        assembly.rates.configure(_rate_settings(new, has_catalog="catalog" in run))
         assembly.value_bytes = new.limits.kv_max_value_size
 
     set_rates(settings)
@@ -69,10 +77,21 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
 
         build_answering(assembly)
     if "consensus" in run or "catalog" in run:  # an import blocks the event loop, and Raft must not wait for it
-        for module in (*LATE_LIBRARIES, *(LATE_IN_GATEWAY if "gateway" in run else ())):
-            import_module(module)
+        load_early(run)
     assembly.control.roles = assembly.parts
     return assembly.parts, build_doors(assembly)
+
+
+def _rate_settings(settings: Settings, *, has_catalog: bool) -> RateSettings:
+    """``limits.request_limits`` protects a server, so it applies only in a process with a catalog."""
+    limits = settings.limits
+    return RateSettings(
+        rpc_rate=limits.rpc_rate,
+        rpc_max_burst=limits.rpc_max_burst,
+        mode=limits.request_mode if has_catalog else "disabled",
+        read_rate=limits.read_rate,
+        write_rate=limits.write_rate,
+    )
 
 
 def _build_gossip(assembly: Assembly) -> None:

@@ -15,7 +15,6 @@ from rostra.agent.config.roles import CLIENT_ROLES
 from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.doors.parts import SERVICES_OF, credentials
 from rostra.agent.doors.rights import DoorRights, ask_catalog
-from rostra.agent.node.metrics_port import MetricsPort
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tls.connector import CertificateNames
@@ -71,6 +70,8 @@ def build_doors(assembly: Assembly) -> list[ProcessDoor]:
         sockets = [assembly.folder.socket(role) for role in settings.roles.run]
         doors.append(Door("role door", sockets, _for_agents(assembly, wiring.handlers), here))
     if settings.telemetry.metrics_addr:
+        from rostra.agent.node.metrics_port import MetricsPort
+
         is_whole = all(map(wiring.is_here, ALL_ROLES if assembly.identity.server else CLIENT_ROLES))
         doors.append(MetricsPort(settings.telemetry.metrics_addr, assembly.parts, assembly.control.node, may_share=not is_whole))
     return doors

@@ -8,12 +8,14 @@ The role door offers the service without this, because the roles of the node the
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from contextlib import aclosing
 from typing import Any, TypeVar
 
 from grpc import aio
 
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.role_clients.calls import messages_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.status import error_from_rpc
 from rostra.v1 import gossip_pb2, gossip_pb2_grpc
@@ -66,15 +68,10 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
     async def _watch(self, method: Any, request: Any, resource: Resource) -> AsyncIterator[Any]:
         """Passes the messages of a stream on, as long as the token may read this resource under every name."""
         await self._require(resource)
-        call = method(request)
-        try:
-            async for message in call:
+        async with aclosing(messages_of(method, request)) as messages:
+            async for message in messages:
                 await self._require(resource)
                 yield message
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
 
     async def _require(self, resource: Resource, name: str | None = None) -> None:
         """Raises ``PermissionDenied`` if the token may not read the resource of this name; None: of every name."""

@@ -12,8 +12,8 @@ from grpc import aio
 
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import SILENT_LOOKS
-from rostra.agent.process import Part
 from rostra.common.model.processes import ProcessState
+from rostra.common.part import Part
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.common.rpc.stream_tasks import StreamTasks, write_all
 from rostra.common.rpc.until_first_ends import run_until_first_ends

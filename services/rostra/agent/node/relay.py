@@ -22,10 +22,10 @@ from rostra.agent.config.values import ALL_ROLES
 from rostra.agent.housekeeping import next_round
 from rostra.agent.node.own import OwnProcess
 from rostra.agent.node.roster import MAX_DESCRIPTION_BYTES, ROLES, Roster, troubles_of
-from rostra.agent.process import Part
 from rostra.common.durable import replace_file
 from rostra.common.model.processes import DOWN_TAG, ProcessState
 from rostra.common.model.troubles import TROUBLE_TAG, trouble_tag
+from rostra.common.part import Part
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.common.rpc.health import is_serving

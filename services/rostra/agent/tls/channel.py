@@ -13,7 +13,7 @@ from typing import Any
 import grpc
 from grpc import aio
 
-from rostra.errors import Unsupported
+from rostra.common.rpc.inprocess import Channel
 
 
 class _Connection:
@@ -24,7 +24,7 @@ class _Connection:
         self.calls = 0
 
 
-class RenewableChannel(aio.Channel):
+class RenewableChannel(Channel):
     """``open_channel`` creates a gRPC channel. ``on_failure`` is called when a call has ended and the channel cannot connect."""
 
     def __init__(self, open_channel: Callable[[], aio.Channel], on_failure: Callable[[], None]) -> None:
@@ -59,9 +59,6 @@ class RenewableChannel(aio.Channel):
 
     def stream_stream(self, method: str, *serde: Any, **options: Any) -> Any:
         return self._streaming(lambda channel: channel.stream_stream(method, *serde, **options))
-
-    def stream_unary(self, method: str, *_: Any, **__: Any) -> Any:
-        raise Unsupported(f"{method}: none of rostra's methods takes a stream and answers once")
 
     def _streaming(self, method_of: Callable[[aio.Channel], Any]) -> Any:
         def call(*arguments: Any, **options: Any) -> Any:
@@ -104,12 +101,6 @@ class RenewableChannel(aio.Channel):
         for connection in (*self._older, *((self._newest,) if self._newest else ())):
             await connection.channel.close(grace)
         await asyncio.gather(*self._closing)
-
-    async def __aenter__(self) -> RenewableChannel:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         return grpc.ChannelConnectivity.SHUTDOWN if self._closed else self._connection().channel.get_state(try_to_connect)

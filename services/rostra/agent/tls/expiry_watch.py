@@ -14,9 +14,9 @@ from typing import Final, Protocol
 from prometheus_client import Gauge
 
 from rostra.agent.housekeeping import next_round
-from rostra.agent.process import Part
 from rostra.agent.tls.lifetimes import Lifetime, ending
 from rostra.agent.tls.material import utc_now
+from rostra.common.part import Part
 from rostra.common.telemetry.certificate_tags import FOR_CONSENSUS, PREFIX, RENEWS_TAG, Ending
 from rostra.common.telemetry.consul_names import ConsulMetrics, MetricKind
 from rostra.errors import RostraError

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from rostra.agent.process import Part
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.servers import Datacenter
+from rostra.common.part import Part
 from rostra.common.role_clients.catalog import CatalogClient
 from rostra.errors import NoPath, RostraError
 from rostra.views.activity import IS_BACKGROUND

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.servers import CLUSTER_TAG, cluster_tag, is_rostra_agent, is_server, may_belong_to, server_address
-from rostra.common.role_clients.gossip import MemberEvent, Members, Settled
+from rostra.common.part import Part
+from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
 from rostra.common.rpc.channels import Connector
 from rostra.errors import NotServed, RostraError
 from rostra.views.hub import Hub
@@ -23,25 +24,13 @@ if TYPE_CHECKING:  # a client agent does not import consensus
 RETRY_S: Final = 0.5
 
 
-class MemberWatch(Protocol):
-    """The method of the gossip client that ``ServersByGossip`` uses."""
-
-    def watch_members(self, pool: str = "lan") -> AsyncIterator[MemberEvent]: ...
-
-
-class MemberList(Protocol):
-    """The method of the gossip client that ``RaftByGossip`` uses."""
-
-    async def list_members(
-        self, pool: str = "lan", status: MemberStatus | None = None, timeout_s: float | None = None
-    ) -> tuple[Sequence[Member], bool]: ...
-
-
-class ServersByGossip:
+class ServersByGossip(Part):
     """The catalogs of a client agent: the live servers in the gossip member list (``rostra.views.upstreams.Upstreams``). Gossip
     says in the tag of this node which cluster it belongs to. Servers of another one are left out."""
 
-    def __init__(self, gossip: MemberWatch, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:
+    name = "servers"
+
+    def __init__(self, gossip: GossipClient, identity: Identity, connector: Connector, joins: Sequence[str]) -> None:
         """``joins``: the configured addresses of members to join."""
         self._gossip = gossip
         self._identity = identity
@@ -56,6 +45,13 @@ class ServersByGossip:
         self._said: dict[str, str] = {}
         """The cluster that each living server named in its last Hello, by address."""
         self._used = ""
+
+    @property
+    def ready(self) -> bool:
+        return bool(self.candidates())
+
+    def stats(self) -> Mapping[str, Mapping[str, str]]:
+        return {"consul": {"known_servers": str(len(self.candidates()))}}
 
     def candidates(self) -> Sequence[Upstream]:
         return tuple(self._upstreams.values())
@@ -131,7 +127,7 @@ class RaftByGossip:
     """The servers for a gateway that cannot reach consensus. The peers are the servers in the gossip member list. ``followed``
     has them already, so that a request does not walk all members."""
 
-    def __init__(self, gossip: MemberList, datacenter: str, views: Hub, followed: ServersByGossip | None = None) -> None:
+    def __init__(self, gossip: GossipClient, datacenter: str, views: Hub, followed: ServersByGossip | None = None) -> None:
         self._followed = followed
         self._gossip = gossip
         self._own = datacenter

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Mapping, Sequence
+from contextlib import aclosing
 from typing import Final
 
 from grpc import aio
@@ -11,10 +12,9 @@ from msgspec import Struct, field
 from rostra.common.model.catalog import NO_DEFINITION, Check, CheckDefinition, HealthStatus, Service
 from rostra.common.model.identity import Identity
 from rostra.common.model.proto import check_from_proto, definition_to_proto, service_from_proto, service_to_proto, status_to_proto
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import answer_of, messages_of
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
-from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.v1 import agent_pb2
 from rostra.v1.agent_pb2_grpc import AgentServiceStub
 
@@ -142,16 +142,12 @@ class AgentClient:
 
     async def stream_logs(self, level: str = "info", *, json: bool = False) -> AsyncIterator[str]:
         """Yields new log lines until the caller stops. If the caller is too slow, one line reports how many were dropped."""
-        call = self._stub.StreamLogs(agent_pb2.StreamLogsRequest(level=level, json=json))
-        try:
-            async for message in call:
-                if readable(message).lost:
+        request = agent_pb2.StreamLogsRequest(level=level, json=json)
+        async with aclosing(messages_of(self._stub.StreamLogs, request)) as messages:
+            async for message in messages:
+                if message.lost:
                     yield f"[{message.lost} lines lost: this reader was too slow]"
                 yield message.line
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
 
 
 def _local_check_to_proto(check: LocalCheck) -> agent_pb2.LocalCheck:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import zlib
 from collections.abc import AsyncIterator, Iterable
+from contextlib import aclosing
 from typing import Any, Final
 
 from grpc import aio
@@ -27,6 +28,7 @@ from rostra.common.model.consensus import (
 )
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.identity import Identity
+from rostra.common.role_clients.calls import messages_of
 from rostra.common.role_clients.catalog import configuration_from_proto
 from rostra.common.role_clients.streams import BidiStream, milliseconds
 from rostra.common.rpc.hello import check_hello, make_hello
@@ -38,26 +40,20 @@ from rostra.v1.consensus_pb2_grpc import ConsensusServiceStub
 
 # The values are in rostra.common.model.consensus. They can also be imported from here.
 __all__ = [
-    "MAX_CHUNK_BYTES",
     "AttachEvent",
-    "AttachStream",
     "CommittedEntry",
     "Configuration",
-    "ConsensusClient",
     "ConsensusStatus",
     "Entries",
     "Leadership",
     "Proposal",
     "ProposalResult",
-    "ProposeStream",
     "RaftMember",
-    "ReadIndexStream",
     "RoundResult",
     "SnapshotData",
     "SnapshotStart",
     "SnapshotWanted",
     "configuration_from_proto",
-    "configuration_to_proto",
 ]
 
 MAX_CHUNK_BYTES: Final = 256 * 1024
@@ -115,17 +111,13 @@ class ConsensusClient:
 
     async def watch_leadership(self) -> AsyncIterator[Leadership]:
         """Yields the current leader, then each new one, until the caller stops or the server fails."""
-        call = self._stub.WatchLeadership(consensus_pb2.WatchLeadershipRequest(hello=self._hello()))
-        try:
-            async for message in call:
-                if readable(message).HasField("hello"):
+        request = consensus_pb2.WatchLeadershipRequest(hello=self._hello())
+        async with aclosing(messages_of(self._stub.WatchLeadership, request)) as messages:
+            async for message in messages:
+                if message.HasField("hello"):
                     check_hello(message.hello)
                 elif message.HasField("leadership"):
                     yield _leadership(message.leadership)
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
 
     async def get_status(self, timeout_s: float = HOLD_S) -> ConsensusStatus:
         """The status of the server."""

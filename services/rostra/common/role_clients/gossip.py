@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterable, Mapping, Sequence
+from contextlib import aclosing
 from typing import Final, TypeAlias
 
 from grpc import aio
@@ -13,11 +14,10 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
 from rostra.common.model.proto import coordinates_from_proto
-from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.calls import answer_of, messages_of
 from rostra.common.rpc.hello import check_hello, make_hello
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.pages import all_pages
-from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.v1 import gossip_pb2
 from rostra.v1.gossip_pb2_grpc import GossipServiceStub
 
@@ -172,11 +172,11 @@ class GossipClient:
 
     async def watch_members(self, pool: str = LAN) -> AsyncIterator[MemberEvent]:
         """Yields the complete list, then the changes in order. Another complete list replaces everything before it."""
-        call = self._stub.WatchMembers(gossip_pb2.WatchMembersRequest(hello=self._hello, pool=_pool(pool)))
+        request = gossip_pb2.WatchMembersRequest(hello=self._hello, pool=_pool(pool))
         parts: list[Member] = []
-        try:
-            async for message in call:
-                event = _member_event(readable(message))
+        async with aclosing(messages_of(self._stub.WatchMembers, request)) as messages:
+            async for message in messages:
+                event = _member_event(message)
                 if isinstance(event, Members):
                     parts += event.members
                     if message.snapshot.more:
@@ -184,10 +184,6 @@ class GossipClient:
                     event, parts = Members(parts, event.settled), []
                 if event is not None:
                     yield event
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
 
     async def join(self, addresses: Sequence[str], pool: str = LAN, timeout_s: float = JOIN_TIMEOUT_S) -> int:
         """Joins the pools of the addresses that answer, and returns their number. Raises an error if none answers."""
@@ -229,11 +225,11 @@ class GossipClient:
 
     async def watch_user_events(self, pool: str = LAN) -> AsyncGenerator[UserEvent, None]:
         """Yields the user events that arrive from now on."""
-        call = self._stub.WatchUserEvents(gossip_pb2.WatchUserEventsRequest(hello=self._hello, pool=_pool(pool)))
+        request = gossip_pb2.WatchUserEventsRequest(hello=self._hello, pool=_pool(pool))
         lost = 0
-        try:
-            async for message in call:
-                match readable(message).WhichOneof("event"):
+        async with aclosing(messages_of(self._stub.WatchUserEvents, request)) as messages:
+            async for message in messages:
+                match message.WhichOneof("event"):
                     case "hello":
                         check_hello(message.hello)
                     case "lost":
@@ -244,10 +240,6 @@ class GossipClient:
                         lost = 0
                     case _:
                         pass  # an event of a newer version
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
 
     async def list_keys(
         self,
@@ -327,7 +319,7 @@ def _missing_to_proto(member: Member) -> gossip_pb2.Member:
 
 
 def _member_event(message: gossip_pb2.WatchMembersResponse) -> MemberEvent | None:
-    match readable(message).WhichOneof("event"):
+    match message.WhichOneof("event"):
         case "hello":
             check_hello(message.hello)
         case "snapshot":

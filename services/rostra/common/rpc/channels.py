@@ -9,7 +9,7 @@ import grpc
 from grpc import aio
 
 from rostra.common.rpc.caller import CLIENT, CLIENT_KEY, TOKEN, TOKEN_KEY
-from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
+from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES, Channel
 from rostra.common.rpc.targets import to_grpc
 from rostra.common.tracing.steps import STEP
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, parts
@@ -67,7 +67,7 @@ def connect_outside(
     return aio.secure_channel(target, credentials, options=options)
 
 
-class TokenChannel(aio.Channel):
+class TokenChannel(Channel):
     """A channel whose calls carry the token that their task acts for (``rostra.common.rpc.caller``)."""
 
     def __init__(self, channel: aio.Channel) -> None:
@@ -88,12 +88,6 @@ class TokenChannel(aio.Channel):
     async def close(self, grace: float | None = None) -> None:
         await self._channel.close(grace)
 
-    async def __aenter__(self) -> TokenChannel:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
-
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         return self._channel.get_state(try_to_connect)
 
@@ -104,7 +98,16 @@ class TokenChannel(aio.Channel):
         await self._channel.channel_ready()
 
     def _with_metadata(self, method: Any) -> Any:
-        return _with_token(method)
+        def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
+            if secret := TOKEN.get():
+                metadata = (*(metadata or ()), (TOKEN_KEY, secret))
+            if client := CLIENT.get():
+                metadata = (*(metadata or ()), (CLIENT_KEY, client))
+            if trace := STEP.get().trace:
+                metadata = (*(metadata or ()), *(item for item in zip((ID_KEY, PARENT_KEY), parts(trace), strict=True) if item[1]))
+            return method(*request, metadata=metadata, **options)
+
+        return call
 
 
 class MetadataChannel(TokenChannel):
@@ -144,18 +147,5 @@ def _keeping_reason(method: Any) -> Any:
         if type(inner := getattr(stream, "_cython_call", None)).__name__ == "_AioCall":
             stream._cython_call = _KeptStatus(inner)
         return stream
-
-    return call
-
-
-def _with_token(method: Any) -> Any:
-    def call(*request: Any, metadata: Sequence[tuple[str, str | bytes]] | None = None, **options: Any) -> Any:
-        if secret := TOKEN.get():
-            metadata = (*(metadata or ()), (TOKEN_KEY, secret))
-        if client := CLIENT.get():
-            metadata = (*(metadata or ()), (CLIENT_KEY, client))
-        if trace := STEP.get().trace:
-            metadata = (*(metadata or ()), *(item for item in zip((ID_KEY, PARENT_KEY), parts(trace), strict=True) if item[1]))
-        return method(*request, metadata=metadata, **options)
 
     return call

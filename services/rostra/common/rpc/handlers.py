@@ -8,7 +8,7 @@ import logging
 import math
 import time
 import traceback
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, Final
 
 import grpc
@@ -73,10 +73,6 @@ class Handlers:
     def services(self) -> tuple[str, ...]:
         """The full names of the services, sorted."""
         return tuple(sorted({path.split("/")[1] for path in self.methods}))
-
-    def only(self, paths: Collection[str]) -> Handlers:
-        """A table with only these methods."""
-        return Handlers({path: handler for path, handler in self.methods.items() if path in paths})
 
     def merge(self, other: Handlers) -> None:
         """Adds the methods of another table."""

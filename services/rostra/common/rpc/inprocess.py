@@ -14,7 +14,7 @@ import asyncio
 import contextlib
 import inspect
 from collections.abc import AsyncGenerator, AsyncIterable, AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, Final
+from typing import Any, Final, Self
 
 import grpc
 from grpc import aio
@@ -70,7 +70,20 @@ class _Context:
         raise _Aborted(code, details, trailing_metadata)
 
 
-class InProcessChannel(aio.Channel):
+class Channel(aio.Channel):
+    """What all of rostra's channels have in common."""
+
+    def stream_unary(self, method: str, *_: Any, **__: Any) -> Any:
+        raise Unsupported(f"{method}: rostra has no methods that take a stream and answer once")
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+class InProcessChannel(Channel):
     """A channel to the methods of ``handlers``. They are looked up at each call, so roles may be added later."""
 
     def __init__(self, handlers: Handlers, *, verify: bool = False) -> None:
@@ -115,18 +128,9 @@ class InProcessChannel(aio.Channel):
         except _Aborted as aborted:
             raise aborted.error from None
 
-    def stream_unary(self, method: str, *_: Any, **__: Any) -> Any:
-        raise Unsupported(f"{method}: rostra has no methods that take a stream and answer once")
-
     async def close(self, grace: float | None = None) -> None:
         """Later calls fail as on a closed channel."""
         self._closed = True
-
-    async def __aenter__(self) -> InProcessChannel:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        await self.close()
 
     def get_state(self, try_to_connect: bool = False) -> grpc.ChannelConnectivity:
         return grpc.ChannelConnectivity.SHUTDOWN if self._closed else grpc.ChannelConnectivity.READY

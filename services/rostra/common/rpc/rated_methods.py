@@ -11,9 +11,10 @@ from typing import Any, Final
 import grpc
 
 from rostra.common.rpc.caller import client_addresses
-from rostra.common.rpc.handlers import Handlers, abort
+from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.rates import Operation, Rates
 from rostra.common.rpc.who_may_call import ROWS
+from rostra.common.rpc.wrapping import behaviour_of, refuse, with_behaviour
 from rostra.errors import Busy
 from rostra.v1 import catalog_stream_pb2, common_pb2
 
@@ -44,7 +45,7 @@ def admit_write(write: catalog_stream_pb2.Write) -> None:
 
 
 def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.RpcMethodHandler[Any, Any]:
-    behaviour = handler.unary_unary or handler.unary_stream or handler.stream_stream
+    behaviour = behaviour_of(handler)
 
     async def admit(request: Any, context: Any) -> None:
         operation = OPERATIONS[path]
@@ -53,8 +54,7 @@ def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.Rpc
                 Operation.STALE_READ if operation is Operation.READ and _is_stale(request) else operation, of_own_client=for_clients
             )
         except Busy as error:
-            _, service, method = path.split("/")
-            await abort(service, method, error, context)
+            await refuse(path, error, context)
 
     async def unary(request: Any, context: Any) -> Any:
         if rates.is_on:
@@ -70,12 +70,7 @@ def _rated(path: str, handler: Any, rates: Rates, for_clients: bool) -> grpc.Rpc
             async for message in messages:
                 yield message
 
-    serde = (handler.request_deserializer, handler.response_serializer)
-    if handler.unary_unary:
-        return grpc.unary_unary_rpc_method_handler(unary, *serde)
-    if handler.unary_stream:
-        return grpc.unary_stream_rpc_method_handler(stream, *serde)
-    return grpc.stream_stream_rpc_method_handler(stream, *serde)
+    return with_behaviour(handler, unary, stream)
 
 
 def _is_stale(request: Any) -> bool:

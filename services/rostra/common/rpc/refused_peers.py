@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 from prometheus_client import Counter
 
+from rostra.common.part import Part
 from rostra.common.rpc.closed_connections import ClosedConnection, find_closed_connections
 
 _log = logging.getLogger("rostra.rpc")
@@ -22,11 +23,10 @@ _NAMED_MAX: Final = 1024
 """Maximum number of peers in the log. Further ones are only counted."""
 
 
-class RefusedPeers:
+class RefusedPeers(Part):
     """A part of a process that watches the server port. ``look`` returns the connections to a port and host that this side closed."""
 
     name = "strangers"  # also the label of the metric rostra_role_ready, so it stays
-    ready = True
 
     def __init__(
         self,
@@ -62,9 +62,6 @@ class RefusedPeers:
     async def stop(self) -> None:
         if self._first is not None:
             self._first.cancel()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def _found(self) -> set[ClosedConnection]:
         try:

@@ -3,7 +3,7 @@
 ``logs``              text or JSON lines, files with rotation, taps for ``rostra monitor``
 ``frequent``          events that a busy process logs for each request
 ``dns_names``         warnings about services that DNS cannot find
-``metrics``           Prometheus metrics, liveness and readiness over HTTP
+``metrics``           the numbers of the roles as Prometheus metrics
 ``consul_names``      metrics under Consul's names
 ``statsd``            sends these to statsd and DogStatsD
 ``runtime``           metrics of the process itself

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-import shutil
+import os
 from functools import partial
 from typing import Final
 
@@ -14,12 +14,13 @@ SIZE: Final = Gauge("rostra_disk_size_bytes", "Size of the file system that has 
 
 
 def show_disk(folder: str) -> None:
-    FREE.labels(folder).set_function(partial(_bytes, folder, "free"))
-    SIZE.labels(folder).set_function(partial(_bytes, folder, "total"))
+    FREE.labels(folder).set_function(partial(_bytes, folder, "f_bavail"))
+    SIZE.labels(folder).set_function(partial(_bytes, folder, "f_blocks"))
 
 
 def _bytes(folder: str, which: str) -> float:
     try:
-        return float(getattr(shutil.disk_usage(folder), which))
+        found = os.statvfs(folder)
+        return float(getattr(found, which) * found.f_frsize)
     except OSError:
         return math.nan

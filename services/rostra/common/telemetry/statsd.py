@@ -11,13 +11,14 @@ import logging
 import math
 import re
 import socket
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from msgspec import Struct
 from prometheus_client import Counter
 
 from rostra.common.listening import UNIX
+from rostra.common.part import Part
 from rostra.common.telemetry.consul_names import Labels, MetricKind, Reading, readings
 
 log = logging.getLogger("rostra.agent")
@@ -58,19 +59,15 @@ class _Point(NamedTuple):
     """With its type and rate: ``1.5|ms|@0.5``."""
 
 
-class Statsd:
+class Statsd(Part):
     """A part of the process. A reload may replace ``settings``."""
 
     name = "statsd"
-    ready = True
 
     def __init__(self, settings: StatsdSettings) -> None:
         self.settings = settings
         self._sent: dict[tuple[str, Labels], float] = {}
         self._failing: set[str] = set()
-
-    async def start(self) -> None:
-        """Does nothing: the servers may come later."""
 
     async def run(self) -> None:
         while True:
@@ -79,9 +76,6 @@ class Statsd:
 
     async def stop(self) -> None:
         await self.send()
-
-    def stats(self) -> Mapping[str, Mapping[str, str]]:
-        return {}
 
     async def send(self) -> None:
         """Sends all gauges that have a value, and what was counted and measured since the last call."""

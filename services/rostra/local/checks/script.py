@@ -5,7 +5,8 @@ Only the exit code counts. ``command`` kills the processes that the script leave
 
 from __future__ import annotations
 
-import shutil
+import os
+from pathlib import Path
 
 from rostra.common.durations import format_duration
 from rostra.common.http_exchange import Tail
@@ -45,6 +46,7 @@ def captured(tail: Tail, limit: int) -> str:
 
 
 def _not_started(program: str, error: OSError) -> str:
-    if "/" not in program and shutil.which(program) is None:
+    paths = [Path(folder, program) for folder in os.get_exec_path()]
+    if "/" not in program and not any(os.access(path, os.X_OK) and path.is_file() for path in paths):
         return f'exec: "{program}": executable file not found in $PATH'
     return f"fork/exec {program}: {reason(error).removeprefix('connect: ')}"

@@ -16,6 +16,7 @@ from urllib.parse import urlencode
 from prometheus_client import Counter, Gauge
 
 from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
+from rostra.common.part import Part
 from rostra.common.watches.follower import Follower
 from rostra.common.watches.plans import Plan
 from rostra.errors import Unavailable
@@ -38,12 +39,11 @@ RUNNING: Final = Gauge("rostra_watch_running_handlers", "Handlers of watches tha
 Connect: TypeAlias = Callable[[], Awaitable[Streams]]
 
 
-class Watches:
+class Watches(Part):
     """A part of the process. ``connect`` opens a connection to the HTTP API. Each watch runs one handler at a time, and then gets the
     latest state."""
 
     name = "watches"
-    ready = True
 
     def __init__(self, plans: Sequence[Plan], connect: Connect) -> None:
         self._plans = plans
@@ -56,9 +56,6 @@ class Watches:
         """Starts all watches anew, so each handler gets the present state again, as in Consul. Handlers that run are not interrupted."""
         self._plans = plans
         self._reloaded.set()
-
-    async def start(self) -> None:
-        """Does nothing: there is nothing to bind."""
 
     async def run(self) -> None:
         """Runs until it is cancelled, which also ends the handlers."""

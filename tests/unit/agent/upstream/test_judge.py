@@ -47,7 +47,8 @@ def judge_of(*servers: Handlers) -> CatalogJudge:
     [("", ()), ('keyring = "read"', (LIST,)), ('keyring = "write"', (LIST, INSTALL, USE, REMOVE)), ('operator = "write"', (FORCE_LEAVE,))],
 )
 async def test_each_operation_needs_its_right(world: World, rules: str, permitted: tuple[GossipOperation, ...], is_older: bool) -> None:
-    judge = judge_of(world.handlers.only(["/rostra.v1.AclService/ExplainAcl"]) if is_older else world.handlers)
+    explain = "/rostra.v1.AclService/ExplainAcl"
+    judge = judge_of(Handlers({explain: world.handlers.methods[explain]}) if is_older else world.handlers)
     with acting_for(await token(world, rules)):
         for operation in GossipOperation:
             if operation in permitted:

@@ -1,7 +1,6 @@
 """The cluster as a whole, for operators.
 
 ``status``       ``/v1/status``
-``routes``       the routes of the next five, which a client agent loads at first use
 ``raft``         ``/v1/operator/raft``
 ``autopilot``    ``/v1/operator/autopilot``
 ``keyring``      ``/v1/operator/keyring``
