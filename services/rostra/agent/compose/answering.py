@@ -34,6 +34,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.shared_folder import is_in_consuls
@@ -352,7 +353,7 @@ def _gateway_role(assembly: Assembly) -> GatewayRole:
         catalog=CatalogClient(assembly.servers),
         keys=KeyValueClient(assembly.servers, near=assembly.catalog_keys),
         maintenance=MaintenanceClient(assembly.servers),
-        secrets=_late_client("secrets", "SecretsClient", assembly.servers),
+        secrets=SecretsClient(assembly.servers),
         sessions=SessionClient(assembly.servers),
         queries=_queries(assembly),
         console=_late_client("console", "ConsoleClient", assembly.servers),

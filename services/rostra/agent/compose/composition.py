@@ -34,7 +34,7 @@ LATE: Final = {
     "": ("re2", "prometheus_client.exposition"),
     "gateway": (
         *(f"rostra.gateway.api.operator.{name}" for name in ("autopilot", "keyring", "raft", "secrets", "snapshot")),
-        *(f"rostra.common.role_clients.{name}" for name in ("console", "secrets", "snapshot")),
+        *(f"rostra.common.role_clients.{name}" for name in ("console", "snapshot")),
         *(f"rostra.gateway.{name}" for name in ("api.acl", "console.endpoints", "console.pages", "openapi")),
         *("rostra.xds.client", "rostra.xds.endpoints"),
     ),

@@ -19,6 +19,7 @@ from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.role_clients.keys import KeyValueClient
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
+from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.gateway.api.base.remote_datacenters import Datacenters
@@ -27,7 +28,6 @@ from rostra.views.reader import BarrierReader, BatchWriter
 
 if TYPE_CHECKING:
     from rostra.common.role_clients.console import ConsoleClient
-    from rostra.common.role_clients.secrets import SecretsClient
     from rostra.common.role_clients.snapshot import SnapshotClient
 
 Authorize = Callable[[GossipOperation, str], Awaitable[None]]

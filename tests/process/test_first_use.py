@@ -1,0 +1,128 @@
+"""What a client agent has loaded while it is idle, what it loads at first use, and what it does if it cannot."""
+
+from __future__ import annotations
+
+import resource
+import shutil
+import signal
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from queue import SimpleQueue
+
+import grpc
+import pytest
+
+import rostra
+from rostra.agent.compose.composition import LATE
+from rostra.common.first_use import REPLACED
+from rostra.envoy.v3.discovery_pb2 import DiscoveryRequest, DiscoveryResponse
+from rostra.xds.resources import ENDPOINTS, METHOD, SERVICE
+from tests.support.pressure import stretched
+from tests.support.waiting import eventually
+
+from .admission.machines import SOON_S, Machine, Site, site_in
+from .harness.program import Program
+
+pytestmark = pytest.mark.process
+
+START = """
+import signal, sys
+signal.signal(signal.SIGWINCH, lambda *_: print("modules:", *sys.modules, flush=True))
+from rostra.cli.entry import main
+sys.exit(main())
+"""
+OF_SERVERS = (
+    "rostra.catalog", "rostra.consensus", "rostra.common.backup", "rostra.common.role_clients.consensus", "rostra.v1.consensus_pb2_grpc",
+    "rostra.v1.raft_pb2_grpc", "rostra.agent.admission.office", "rostra.agent.admission.port", "rostra.agent.admission.from_backup",
+    "rostra.agent.doors.member_check", "rostra.agent.doors.operators_servicer", "jwt",
+)  # fmt: skip
+AT_FIRST_USE = tuple(module for modules in LATE.values() for module in modules)
+NOT_NEEDED = (
+    "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
+    "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile",
+)  # fmt: skip
+ONLY_FOR_TLS = ("cryptography", "email")
+LATE_PATHS = (
+    "/", "/v1/openapi.json", "/ui/", "/v1/console/services", "/v1/acl/tokens", "/v1/operator/raft/configuration", "/v1/operator/secrets",
+    "/v1/snapshot", "/v1/agent/metrics?format=prometheus", "/v1/catalog/nodes?filter=Node+matches+%22.%22",
+)  # fmt: skip
+
+
+def installed_in(folder: Path) -> Program:
+    """An installation whose ``version.py`` a test may replace. All else in it is linked."""
+    (folder / "rostra").mkdir(parents=True)
+    for root in dict.fromkeys(rostra.__path__):
+        for entry in Path(root).iterdir():
+            if entry.name == "version.py":
+                shutil.copy(entry, folder / "rostra")
+            elif entry.name != "__pycache__":
+                (folder / "rostra" / entry.name).symlink_to(entry)
+    return Program([sys.executable, "-c", START], {"PYTHONPATH": str(folder)})
+
+
+def loaded(machine: Machine, *packages: str) -> set[str]:
+    """Those of the packages or modules that the agent has imported."""
+    process = machine.processes[-1]
+    before = len(process.lines)
+    process.send(signal.SIGWINCH)
+    line = eventually(lambda: next((each for each in process.lines[before:] if each.startswith("modules:")), ""), SOON_S)
+    return set(line.split()).intersection(packages)
+
+
+def endpoints_over_xds(site: Site, client: Machine) -> DiscoveryResponse:
+    with grpc.insecure_channel(f"{client.host}:{site.ports.grpc}") as channel:
+        stream = channel.stream_stream(f"/{SERVICE}/{METHOD}", DiscoveryRequest.SerializeToString, DiscoveryResponse.FromString)
+        requests: SimpleQueue[DiscoveryRequest | None] = SimpleQueue()
+        requests.put(DiscoveryRequest(type_url=ENDPOINTS, resource_names=["consul"]))
+        try:
+            return next(stream(iter(requests.get, None), timeout=stretched(SOON_S), metadata=[("x-consul-token", site.token)]))
+        finally:
+            requests.put(None)
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    with site_in(tmp_path, "-ui") as site:
+        yield site
+
+
+def test_a_plain_client_loads_neither_servers_nor_what_it_has_not_used(site: Site) -> None:
+    server = site.machine("server").start("-server", "-bootstrap")
+    site.program = installed_in(site.folder / "installed")
+    client = site.machine("client").start(f"-retry-join={server.host}:{site.ports.serf_lan}", "-retry-interval=1s").serves()
+    assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED, *ONLY_FOR_TLS)
+
+
+def test_an_admitted_client_loads_the_rest_at_first_use_and_survives_if_it_cannot(site: Site) -> None:
+    server = site.first("server")
+    site.program = installed_in(site.folder / "installed")
+    client = site.machine("client").start(f"-invite={server.invite()}").serves()
+    assert not loaded(client, *OF_SERVERS, *AT_FIRST_USE, *NOT_NEEDED)
+
+    pid = client.processes[-1].pid
+    assert client.api.get("/v1/kv/serves").is_success  # this connection stays open
+    limits = resource.prlimit(pid, resource.RLIMIT_NOFILE, (1, resource.prlimit(pid, resource.RLIMIT_NOFILE)[1]))
+    for path in ("/v1/agent/metrics?format=prometheus", "/v1/acl/tokens"):
+        answer = client.api.get(path)
+        assert answer.is_server_error
+        assert "Too many open files" in answer.text
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, limits)
+
+    version = site.folder / "installed" / "rostra" / "version.py"
+    old = version.rename(version.with_suffix(".old"))
+    version.write_text(old.read_text() + "# another one\n")
+    for path in ("/ui/", "/v1/console/services", "/v1/operator/secrets"):
+        answer = client.api.get(path)
+        assert answer.is_server_error
+        assert REPLACED in answer.text
+    with pytest.raises(grpc.RpcError, match=REPLACED):
+        endpoints_over_xds(site, client)
+    client.serves()
+    check = {"Name": "port", "TCP": f"{client.host}:{site.ports.http}", "Interval": "1s"}
+    assert client.api.put("/v1/agent/check/register", check).is_success
+    old.replace(version)
+
+    assert {path: client.api.get(path).status_code for path in LATE_PATHS} == dict.fromkeys(LATE_PATHS, 200)
+    assert endpoints_over_xds(site, client).resources
+    assert loaded(client, *AT_FIRST_USE) == set(AT_FIRST_USE)

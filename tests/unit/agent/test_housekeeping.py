@@ -1,0 +1,60 @@
+"""The slow timer: one wake-up for all chores, and none of them waits for it when there is news."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+
+import pytest
+
+from rostra.agent import housekeeping
+from rostra.agent.housekeeping import LAG_PERIOD_S, ROUND_S, keep_house, next_round
+from rostra.common.part import Part
+from tests.support.virtual_time import in_virtual_time
+
+
+class Named(Part):
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    async def run(self) -> None:
+        raise NotImplementedError
+
+
+@in_virtual_time
+async def test_chores_that_began_at_different_times_wake_together() -> None:
+    loop, woken = asyncio.get_running_loop(), list[float]()
+
+    async def chore(after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        for _ in range(5):
+            await next_round()
+            woken.append(round(loop.time(), 3))
+
+    await asyncio.gather(chore(0.1), chore(0.7), chore(1.3))
+    assert len(set(woken)) == 5
+
+
+@in_virtual_time
+async def test_news_ends_one_wait_only() -> None:
+    loop, news = asyncio.get_running_loop(), asyncio.Event()
+    await next_round()
+    began = loop.time()
+    loop.call_later(0.1, news.set)
+    await next_round(news)
+    assert loop.time() == pytest.approx(began + 0.1)
+    await next_round(news)
+    assert loop.time() == pytest.approx(began + ROUND_S)
+
+
+@pytest.mark.parametrize(("role", "share", "period_s"), [("local", 0, ROUND_S), ("local", 1, LAG_PERIOD_S), ("consensus", 0, LAG_PERIOD_S)])
+@in_virtual_time
+async def test_only_an_idle_client_looks_seldom(role: str, share: int, period_s: float, monkeypatch: pytest.MonkeyPatch) -> None:
+    loop, looks = asyncio.get_running_loop(), list[float]()
+    monkeypatch.setattr(time, "process_time", lambda: share * loop.time())
+    monkeypatch.setattr(housekeeping, "is_at_limit", lambda: looks.append(loop.time()))
+    chores = asyncio.create_task(keep_house([Named(role)]))
+    await asyncio.sleep(9.1)
+    chores.cancel()
+    await asyncio.wait([chores])
+    assert looks[-1] - looks[-2] == pytest.approx(period_s)
