@@ -13,16 +13,13 @@ import logging
 import os
 import resource
 import time
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping
+from typing import Final
 
 from prometheus_client import Gauge, Histogram
 
 from rostra.common.telemetry.garbage import IDLE, Garbage
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
-
-if TYPE_CHECKING:
-    from rostra.agent.process import Role
 
 log = logging.getLogger("rostra.agent")
 
@@ -57,10 +54,10 @@ def _round_after(now: float) -> float:
     return ((now + 0.002) // ROUND_S + 1) * ROUND_S
 
 
-async def keep_house(parts: Sequence[Role]) -> None:
-    """Runs until it is cancelled. The garbage is collected between two measurements of the lag."""
+async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
+    """Runs until it is cancelled. ``readiness`` says for each part whether it is ready."""
     loop = asyncio.get_running_loop()
-    garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & {part.name for part in parts}
+    garbage, saturated = Garbage(loop.time()), SATURATIONS.keys() & readiness().keys()
     busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S
     while True:
         used_s, own_s, began = time.process_time(), time.thread_time(), loop.time()
@@ -74,8 +71,8 @@ async def keep_house(parts: Sequence[Role]) -> None:
         garbage.collect_due(now, busy)
         if now - shown_at >= GAUGES_S:
             shown_at = now
-            for part in parts:
-                _READY.labels(part.name).set(part.ready)
+            for name, is_ready in readiness().items():
+                _READY.labels(name).set(is_ready)
             _TASKS.set(len(asyncio.all_tasks()))
         if now - warned_at >= WARN_S and is_at_limit():
             warned_at = now

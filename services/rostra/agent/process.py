@@ -95,7 +95,7 @@ class Process:
     async def _run_roles(self) -> None:
         self._tasks = {role: asyncio.create_task(role.run(), name=role.name) for role in self._roles}
         end = asyncio.create_task(self._stopping.wait(), name="end")
-        chores = asyncio.create_task(keep_house(self._roles), name="housekeeping")
+        chores = asyncio.create_task(keep_house(lambda: {role.name: role.ready for role in self._roles}), name="housekeeping")
         try:
             done, _ = await asyncio.wait([*self._tasks.values(), end], return_when=asyncio.FIRST_COMPLETED)
             for task in done:

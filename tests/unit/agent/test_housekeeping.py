@@ -9,16 +9,7 @@ import pytest
 
 from rostra.agent import housekeeping
 from rostra.agent.housekeeping import LAG_PERIOD_S, ROUND_S, keep_house, next_round
-from rostra.common.part import Part
 from tests.support.virtual_time import in_virtual_time
-
-
-class Named(Part):
-    def __init__(self, name: str) -> None:
-        self.name = name
-
-    async def run(self) -> None:
-        raise NotImplementedError
 
 
 @in_virtual_time
@@ -53,7 +44,7 @@ async def test_only_an_idle_client_looks_seldom(role: str, share: int, period_s:
     loop, looks = asyncio.get_running_loop(), list[float]()
     monkeypatch.setattr(time, "process_time", lambda: share * loop.time())
     monkeypatch.setattr(housekeeping, "is_at_limit", lambda: looks.append(loop.time()))
-    chores = asyncio.create_task(keep_house([Named(role)]))
+    chores = asyncio.create_task(keep_house(lambda: {role: True}))
     await asyncio.sleep(9.1)
     chores.cancel()
     await asyncio.wait([chores])
