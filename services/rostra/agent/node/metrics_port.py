@@ -31,8 +31,8 @@ MAX_HEAD_BYTES: Final = 8192
 
 
 class MetricsPort:
-    """An HTTP server for GET requests without a body, with one request for each connection. With
-    ``may_share``, an address in use is no error, and is taken when it becomes free."""
+    """An HTTP server for GET requests without a body, with one request for each connection. With ``may_share``, an address in use
+    is no error, and is taken when it becomes free."""
 
     name = "metrics port"
 
