@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import shutil
 import signal
@@ -54,10 +55,9 @@ def installed_in(folder: Path) -> Program:
     (folder / "rostra").mkdir(parents=True)
     for root in dict.fromkeys(rostra.__path__):
         for entry in Path(root).iterdir():
-            if entry.name == "version.py":
-                shutil.copy(entry, folder / "rostra")
-            elif entry.name != "__pycache__":
-                (folder / "rostra" / entry.name).symlink_to(entry)
+            place = folder / "rostra" / entry.name
+            if entry.name != "__pycache__" and not place.exists():
+                (shutil.copy if entry.name == "version.py" else os.symlink)(entry, place)
     return Program([sys.executable, "-c", START], {"PYTHONPATH": str(folder)})
 
 
