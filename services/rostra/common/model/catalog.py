@@ -166,7 +166,11 @@ class ServiceInstance(Struct, frozen=True, gc=False):
     @property
     def status(self) -> HealthStatus:
         """The worst state of the checks; passing if there are none."""
-        return max((check.status for check in self.checks), key=lambda status: status.severity, default=HealthStatus.PASSING)
+        worst = HealthStatus.PASSING
+        for check in self.checks:
+            if check.status is not worst and check.status.severity > worst.severity:
+                worst = check.status
+        return worst
 
 
 class ServiceSummary(Struct, frozen=True):
