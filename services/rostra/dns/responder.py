@@ -104,7 +104,6 @@ class Responder:
             work.close()
             return False
         self.pending += 1
-        metrics.PENDING.set(self.pending)
         task = self.tasks.create_task(work, name="dns question")
         task.add_done_callback(lambda _: self._end_task(done))
         return True
@@ -117,7 +116,6 @@ class Responder:
 
     def _end_task(self, done: Callable[[], None] | None) -> None:
         self.pending -= 1
-        metrics.PENDING.set(self.pending)
         if done is not None:
             done()
 

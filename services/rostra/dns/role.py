@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.model.addresses import host_port
+from rostra.dns import metrics
 from rostra.dns.core.core import Core
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import SERVERS
@@ -93,6 +94,7 @@ class DnsRole:
         """Runs the tasks of questions that cannot be answered at once, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             self._responder.tasks = tasks
+            metrics.PENDING.set_function(lambda: self._responder.pending)
             if self._near is not None:
                 tasks.create_task(
                     self._near.run(lambda: self._responder.settings.nearest_first, self._responder.prefer_near), name="dns: near"

@@ -40,8 +40,8 @@ class _Content:
         self.users = 0
         self.in_order: list[Entry] | None = None
         self.values: list[Value] | None = None
-        self.memos: dict[Hashable, object] = {}
-        self.fragments: dict[Callable[[Entry], object], dict[str, tuple[Entry, object]]] = {}
+        self.memos: dict[Hashable, Any] = {}
+        self.fragments: dict[Callable[[Entry], object], dict[str, tuple[Entry, Any]]] = {}
 
     def copy(self) -> _Content:
         copied = _Content(self.entries.copy(), self.size)
@@ -71,6 +71,8 @@ class View:
     empty: the view has no snapshot. ``loads`` gets a higher number with each snapshot; the number is unique among all views of the process.
     ``hides``: it has entries that the token of its readers may not see."""
 
+    __slots__ = ("__weakref__", "_content", "_listeners", "hides", "history", "index", "loads", "topic")
+
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
         self.index = 0
@@ -79,7 +81,7 @@ class View:
         self.hides = False
         self._content = _Content({}, 0)
         self._content.users = 1
-        self._listeners: set[Callable[[], None]] = set()
+        self._listeners: dict[Callable[[], None], None] = {}
 
     def __len__(self) -> int:
         return len(self._content.entries)
@@ -129,7 +131,7 @@ class View:
             held = known.get(entry.key)
             if held is None or held[0] is not entry:
                 held = known[entry.key] = (entry, render(entry))
-            fragments.append(cast("T", held[1]))
+            fragments.append(held[1])
         return fragments
 
     def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
@@ -144,23 +146,23 @@ class View:
         """Returns how many entries ``fragments`` would have to render."""
         return len(self) - len(self._known_fragments(render))
 
-    def _known_fragments(self, render: Callable[[Entry], object]) -> dict[str, tuple[Entry, object]]:
+    def _known_fragments(self, render: Callable[[Entry], object]) -> dict[str, tuple[Entry, Any]]:
         return self._content.fragments.setdefault(render, {})
 
     def memo(self, key: Hashable, make: Callable[[], T]) -> T:
         """Returns the result of ``make``, cached under ``key`` until the view changes."""
         memos = self._content.memos
-        found: Any = memos.get(key)
+        found: T | None = memos.get(key)
         if found is None:
             if len(memos) >= MAX_MEMOS:
                 memos.clear()
             found = memos[key] = make()
-        return cast("T", found)
+        return found
 
     def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
         """Calls ``listener`` after each change. The listener must not block or change the view. Returns a function that removes it."""
-        self._listeners.add(listener)
-        return lambda: self._listeners.discard(listener)
+        self._listeners[listener] = None
+        return lambda: self._listeners.pop(listener, None)
 
     def load(self, history: str, index: int, entries: Iterable[Entry], size: int | None = None) -> bool:
         """Replaces the entries by a snapshot. Returns False, and drops the snapshot, if it is older than the view. ``size`` is the sum of
@@ -256,7 +258,7 @@ class FrozenView(View):
                 held = (entry, render(entry))
                 if self._live.get(entry.key) is entry:
                     known[entry.key] = held
-            yield entry, cast("T", held[1])
+            yield entry, held[1]
 
     @cached_property
     def _by_key(self) -> dict[str, Entry]:

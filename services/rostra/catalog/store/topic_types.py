@@ -11,6 +11,7 @@ Topics of keys are special: their number has no limit, because every prefix is o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import Final
 
 from msgspec import Struct
@@ -40,6 +41,8 @@ from rostra.common.model.topics import (
 )
 
 ANY: Final = "any"
+_KEY: Final = attrgetter("key")
+_MODIFY_INDEX: Final = attrgetter("modify_index")
 
 
 class TopicType(Struct, frozen=True):
@@ -84,7 +87,7 @@ def topic_entry(store: Store, topic: Topic, key: str, index: int) -> Entry:
 
 def topic_entries(store: Store, indexes: TopicIndexes, topic: Topic) -> list[Entry]:
     """All entries of the topic, in order of key."""
-    return sorted(_BY_KIND[topic.kind].entries(store, indexes, topic.name), key=lambda entry: entry.key)
+    return sorted(_BY_KIND[topic.kind].entries(store, indexes, topic.name), key=_KEY)
 
 
 def key_entries(store: Store, topic: Topic, sees: Callable[[bytes], bool] = lambda key: True) -> Iterator[Entry]:
@@ -169,7 +172,8 @@ def _check(store: Store, state: str, key: str) -> Check | None:
 
 def _instances(store: Store, indexes: TopicIndexes, service: str) -> Iterator[Entry]:
     for instance in store.instances(service):
-        yield Entry(instance_key(instance.node.name, instance.service.id), _instance_index(instance), instance)
+        index = max(instance.node.modify_index, instance.service.modify_index, *map(_MODIFY_INDEX, instance.checks))
+        yield Entry(instance_key(instance.node.name, instance.service.id), index, instance)
 
 
 def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:
@@ -177,12 +181,6 @@ def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:
     if instance is None or instance_key(instance.node.name, instance.service.id) != key:
         return None
     return instance if fold(instance.service.name) == service else None
-
-
-def _instance_index(instance: ServiceInstance) -> int:
-    """The highest modify index of the instance, its node and its checks."""
-    checks = max((check.modify_index for check in instance.checks), default=0)
-    return max(instance.node.modify_index, instance.service.modify_index, checks)
 
 
 def _service_names(store: Store) -> Iterator[str]:

@@ -77,5 +77,5 @@ class Questions:
         if (len(store.instance_keys(name)) if is_service else len(store.services_on(name)) + len(store.checks_on(name))) > MAX_ENTRIES:
             return None
         entries, visible_set = topic_entries(store, state.topics, topic), self._visible_set(topic, caller)
-        shown = tuple(entry for entry in entries if not visible_set or shows(topic, entry, caller, store))
+        shown = tuple([entry for entry in entries if shows(topic, entry, caller, store)] if visible_set else entries)
         return SnapshotPart(0, state.topics.of(topic), shown, visible_set=visible_set, hides=len(shown) < len(entries), once=True)

@@ -2,7 +2,7 @@
 
 ``core``             message in, response out, with a cache; by the ``settings``
 ``wire``             parses the question
-``answers``          calls the answerers in order; ``names`` parses the name, ``answer`` has the input and output types
+``answers``          selects the answerer; ``names`` parses the name, ``answer`` has the input and output types
 ``infrastructure``   answers about the zone itself
 ``node_answers``     about nodes and addresses
 ``service_answers``  about services

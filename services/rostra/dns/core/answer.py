@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import random
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 from rostra.dns.core.choices import NO_CHOICES, Choices, Distance
 from rostra.dns.core.found_queries import FoundQueries
@@ -13,7 +13,7 @@ from rostra.dns.core.names import Form
 from rostra.dns.core.records import Record
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import ViewReader
-from rostra.dns.core.wire import Rcode, Request
+from rostra.dns.core.wire import Rcode
 from rostra.dns.core.zone import Zone
 
 
@@ -37,7 +37,7 @@ class ExtendedError(Struct, frozen=True):
     text: str
 
 
-class Answer(Struct, frozen=True):
+class Answer(Struct, frozen=True, gc=False):
     """RRsets. The answer section has ``answer`` first, in order, then some or all of ``choices``. ``owner`` owns the choices (empty: the
     qname)."""
 
@@ -70,35 +70,18 @@ class Answer(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """Input of an answerer. ``zone`` is None for a name outside of our domains; ``form`` has no meaning then."""
+    """Input of an answerer: a name and a type, which are those of the request or of a name that its answer refers to. For a name outside
+    of our domains, ``form`` is None and ``zone`` is the first domain."""
 
-    request: Request
     labels: tuple[bytes, ...]
-    zone: Zone | None
-    form: Form
-    context: AnswerContext
-
-    @property
-    def qtype(self) -> int:
-        return self.request.qtype
-
-    @property
-    def view_reader(self) -> ViewReader:
-        return self.context.view_reader
-
-    @property
-    def settings(self) -> DnsSettings:
-        return self.context.settings
-
-
-class AnswerContext(Struct, frozen=True):
-    """Settings, domains and randomness, which all questions share, and the view reader of this question."""
-
+    qtype: int
+    zone: Zone
+    form: Form | None
     settings: DnsSettings
     zones: tuple[Zone, ...]
     source: random.Random
     view_reader: ViewReader
-    distance: Distance | None = None
+    distance: Distance | None
     """Distance to a node, if the nearest instances come first."""
-    found: FoundQueries = field(default_factory=dict)
+    found: FoundQueries
     """What the prepared queries found that this question needs."""

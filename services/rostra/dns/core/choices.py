@@ -8,16 +8,25 @@ from __future__ import annotations
 
 import heapq
 import random
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Final, NamedTuple, TypeAlias
+from collections.abc import Callable, Iterable
+from functools import partial
+from operator import attrgetter
+from typing import Final, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.dns.core.records import with_ttl_of
 
 Distance: TypeAlias = Callable[[str], float]
 """Returns the round-trip time to a node in seconds, by the node's name; infinite if it is unknown."""
 
+_WEIGHT: Final = attrgetter("weight")
+_FEW: Final = 32
+"""Up to this many records, it is cheaper to shuffle all than to draw some."""
 
-class Choice(NamedTuple):
+
+class Choice(Struct, frozen=True, gc=False):
     """A record of the RRset: its ``body``, and ``target``, the name at the end of the body, if any. ``addresses`` and ``texts`` are bodies
     of records that the target owns. They go into the additional section: first the addresses of all targets, then the texts."""
 
@@ -38,44 +47,35 @@ class Choice(NamedTuple):
 class Choices:
     """The whole RRset. ``size`` is its size in a message with owners of two bytes, ``smallest`` that of its shortest record."""
 
-    def __init__(self, choices: Sequence[Choice]) -> None:
-        self._choices = tuple(choices)
-        self._is_even = len({choice.weight for choice in choices}) <= 1
-        self.size = sum(2 + len(choice.body) for choice in choices)
-        self.smallest = min((2 + len(choice.body) for choice in choices), default=0)
+    __slots__ = ("_is_even", "records", "size", "smallest")
 
-    def __iter__(self) -> Iterator[Choice]:
-        """Iterates in no particular order."""
-        return iter(self._choices)
-
-    def __len__(self) -> int:
-        return len(self._choices)
+    def __init__(self, choices: Iterable[Choice]) -> None:
+        """Merges equal records, because an RRset has no duplicates (RFC 2181 section 5). The weight of a merged record is the sum."""
+        merged: dict[bytes, Choice] = {}
+        for choice in choices:
+            held = merged.get(choice.body)
+            merged[choice.body] = choice if held is None else replace(held, weight=held.weight + choice.weight)
+        self.records = tuple(merged.values())
+        self._is_even = len(set(map(_WEIGHT, self.records))) <= 1
+        self.size = sum(map(len, merged)) + 2 * len(merged)
+        self.smallest = 2 + min(map(len, merged)) if merged else 0
 
     def with_ttl_of(self, body: bytes) -> Choices:
         """Returns the same records with the TTL of the record ``body``."""
-        return Choices([choice._replace(body=with_ttl_of(choice.body, body)) for choice in self._choices])
+        return Choices(replace(choice, body=with_ttl_of(choice.body, body)) for choice in self.records)
 
     def draw(self, source: random.Random, count: int, distance: Distance | None = None) -> list[Choice]:
         """Returns the first ``count`` records, or all if there are fewer, in a new random order. With ``distance``, the nearest come first;
         the order of records at the same distance is random."""
+        records, draw = self.records, source.random
         if distance is not None:
-            return sorted(self.draw(source, len(self._choices)), key=lambda choice: distance(choice.node))[:count]
-        draw = source.random
+            return sorted(self.draw(source, len(records)), key=lambda choice: distance(choice.node))[:count]
         if not self._is_even:
-            return heapq.nlargest(count, self._choices, key=lambda choice: draw() ** (1 / choice.weight) if choice.weight else -draw())
-        if count < len(self._choices) // 2:
-            return source.sample(self._choices, count)
-        return sorted(self._choices, key=lambda _: draw())[:count]
+            return heapq.nlargest(count, records, key=lambda choice: draw() ** (1 / choice.weight) if choice.weight else -draw())
+        if len(records) > _FEW and count < len(records) // 2:
+            return source.sample(records, count)
+        random_key: Callable[..., float] = partial(next, iter(draw, -1.0))  # ignores the record, and runs no Python code
+        return sorted(records, key=random_key)[:count]
 
 
 NO_CHOICES: Final = Choices(())
-
-
-def distinct(choices: Iterable[Choice]) -> Choices:
-    """Merges equal records, because an RRset has no duplicates (RFC 2181 section 5). The weight of a merged record is the sum."""
-    merged: dict[bytes, Choice] = {}
-    for choice in choices:
-        held = merged.setdefault(choice.body, choice)
-        if held is not choice:
-            merged[choice.body] = held._replace(weight=held.weight + choice.weight)
-    return Choices(tuple(merged.values()))

@@ -5,13 +5,7 @@ from __future__ import annotations
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
 from rostra.dns.core.records import Record, name_record
 from rostra.dns.core.wire import Rcode, RRType
-from rostra.dns.core.zone import AddressRecords, Zone
-
-
-def zone_of(question: Question) -> Zone:
-    """Returns the zone of a question. The caller knows that the question is in a zone."""
-    assert question.zone is not None
-    return question.zone
+from rostra.dns.core.zone import AddressRecords
 
 
 def no_data(question: Question, reason: str = "") -> Answer:
@@ -32,7 +26,7 @@ def empty_name(question: Question) -> Answer:
 
 
 def _negative(question: Question, rcode: Rcode, reason: str, code: ErrorCode = ErrorCode.OTHER) -> Answer:
-    soa = zone_of(question).soa(question.view_reader.serial())
+    soa = question.zone.soa(question.view_reader.serial())
     return Answer(rcode, authority=(soa,), error=ExtendedError(code, reason) if reason else None)
 
 

@@ -17,16 +17,17 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.dns.core.answer import Answer, AnswerContext, ErrorCode, ExtendedError
-from rostra.dns.core.answers import answer_request
+from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
+from rostra.dns.core.answers import answer_question, locate
 from rostra.dns.core.choices import Distance
 from rostra.dns.core.found_queries import NO_QUERIES, FoundQueries, MissingQuery
-from rostra.dns.core.message import allowance_of, fit, truncated
-from rostra.dns.core.names import datacenter_of
+from rostra.dns.core.infrastructure import refusal
+from rostra.dns.core.message import allowed_size, fit, truncated
+from rostra.dns.core.names import UnknownName
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import Dependency, GetView, MissingView, ViewReader
 from rostra.dns.core.wire import Rcode, Request, Transport, parse_request
-from rostra.dns.core.zone import UnusableAddress, Zone, find_zone
+from rostra.dns.core.zone import UnusableAddress, Zone
 
 ROTATION: Final = 64
 RENEWAL: Final = 17
@@ -63,8 +64,8 @@ class _CachedAnswer:
 
     __slots__ = ("_compose", "_dependencies", "_orders", "_turn", "epoch", "only", "size")
 
-    def __init__(self, dependencies: tuple[Dependency, ...], first: bytes, compose: Callable[[], bytes] | None) -> None:
-        self.epoch = 0
+    def __init__(self, dependencies: tuple[Dependency, ...], first: bytes, compose: Callable[[], bytes] | None, epoch: int) -> None:
+        self.epoch = epoch
         self.only = first if compose is None else None
         """The response, if its records have only one order."""
         self.size = _OVERHEAD + len(first) * (ROTATION if compose else 1)
@@ -165,25 +166,29 @@ class Core:
         request = parse_request(message)
         if request is None:
             return None
-        fault = self._fault(request)
-        if fault is not None:
-            return self._fit(request, Answer(fault, authoritative=False), transport, recursion)
-        datacenter = self._datacenter_of(request)
+        settings = self.settings
+        is_newer = request.edns is not None and request.edns.version and not settings.compat.lenient_questions
+        if request.fault or is_newer:
+            return self._fit(request, Answer(request.fault or Rcode.BADVERS, authoritative=False), transport, recursion)
+        zone, form = locate(request.labels, self.zones, settings.datacenter)
+        datacenter = form.datacenter if type(form) is UnknownName else ""
         if datacenter and self._knows(datacenter):
             return OtherDatacenter(datacenter)
-        view_reader = ViewReader(get_view)
+        views = ViewReader(get_view)
+        question = Question(request.labels, request.qtype, zone, form, settings, self.zones, self._source, views, self._distance, found)
         try:
-            answer = answer_request(request, AnswerContext(self.settings, self.zones, self._source, view_reader, self._distance, found))
+            answer = refusal(request, settings) or answer_question(question)
         except (MissingView, MissingQuery) as missing:
             return missing
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
         if answer.outside is not None and recursion and request.recursion_desired:
-            return OutsideName(request, answer.outside, answer, allowance_of(request, transport, self.settings).size)
-        response = self._fit(request, answer, transport, recursion)
+            return OutsideName(request, answer.outside, answer, allowed_size(request, transport, settings))
+        response, reordering = fit(request, answer, transport, settings, self._source, recursion)
         if answer.is_cacheable and not datacenter and len(key) <= _MAX_KEY:
-            compose = partial(self._compose, request, answer, transport, recursion) if len(answer.choices) > 1 else None
-            self._cache.put(key, _CachedAnswer(tuple(view_reader.dependencies), response[2:], compose))
+            has_orders = len(answer.choices.records) > 1
+            compose = (reordering or partial(self._compose, request, answer, transport, recursion)) if has_orders else None
+            self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
         return response
 
     def fail(self, message: bytes, transport: Transport, error: ExtendedError, *, recursion: bool = False) -> bytes | None:
@@ -204,27 +209,11 @@ class Core:
             return None
         return truncated(request, self.settings)
 
-    def _datacenter_of(self, request: Request) -> str:
-        """Returns the other datacenter that the name is in, known or not; empty if it is in none."""
-        zone = find_zone(self.zones, request.labels)
-        if zone is None:
-            return ""
-        datacenter = datacenter_of(request.labels[: len(request.labels) - len(zone.labels)])
-        return datacenter if datacenter != self.settings.datacenter.lower() else ""
-
-    def _fault(self, request: Request) -> Rcode | None:
-        if request.fault is not Rcode.NOERROR:
-            return request.fault
-        if request.edns is not None and request.edns.version and not self.settings.compat.lenient_questions:
-            return Rcode.BADVERS
-        return None
-
     def _compose(self, request: Request, answer: Answer, transport: Transport, recursion: bool) -> bytes:
         return self._fit(request, answer, transport, recursion)[2:]
 
     def _fit(self, request: Request, answer: Answer, transport: Transport, recursion: bool) -> bytes:
-        allowance = allowance_of(request, transport, self.settings)
-        return fit(request, answer, allowance, self.settings, self._source, recursion=recursion)
+        return fit(request, answer, transport, self.settings, self._source, recursion)[0]
 
 
 def _stale(answer: Answer) -> ExtendedError:

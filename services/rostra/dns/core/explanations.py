@@ -73,12 +73,12 @@ def explain(entry: Entry, view: View, zone: Zone, settings: DnsSettings) -> Expl
 def count_answered(view: View, zone: Zone, seen: View) -> int:
     """Returns how many of the instances in ``seen`` answers can contain."""
     if seen is view:
-        return len(select(view, zone).usable)
+        return len(select(view, zone.instance).usable)
     return sum(records.left_out is None and entry.key in seen for entry, records in view.rendered(zone.instance))
 
 
 def _describe(view: View, zone: Zone, settings: DnsSettings) -> _Service:
-    usable = select(view, zone).usable
+    usable = select(view, zone.instance).usable
     v4 = {body for instance in usable for body in instance.addresses.a}
     v6 = {body for instance in usable for body in instance.addresses.aaaa}
     srv_records = Counter(instance.srv.body for instance in usable if instance.srv)

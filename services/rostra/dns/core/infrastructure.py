@@ -1,4 +1,4 @@
-"""Answers about the zone itself: its apex, its name servers, names without records of their own, and questions that are refused."""
+"""Answers about the zone itself: its apex, its name servers, and questions that are refused."""
 
 from __future__ import annotations
 
@@ -7,48 +7,37 @@ from typing import Final
 
 from rostra.common.model.catalog import Node, ServiceInstance
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
-from rostra.dns.core.choices import Choice, distinct
-from rostra.dns.core.common_answers import address_bodies, empty_name, no_data, no_name, records_of, zone_of
-from rostra.dns.core.names import Apex, EmptyName, NameServer, UnknownName
+from rostra.dns.core.choices import Choice, Choices
+from rostra.dns.core.common_answers import address_bodies, empty_name, no_data, records_of
 from rostra.dns.core.records import Record, name_record
+from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import SERVERS
-from rostra.dns.core.wire import CLASS_ANY, CLASS_IN, META_TYPES, Rcode, RRType
+from rostra.dns.core.wire import CLASS_ANY, CLASS_IN, META_TYPES, Rcode, Request, RRType
 
 MAX_NAME_SERVERS: Final = 3
 _HOST_LABEL: Final = re.compile(r"[a-z0-9]([a-z0-9-]*[a-z0-9])?", re.IGNORECASE)
+_TRANSFERS: Final = (RRType.AXFR, RRType.IXFR)
+_NOT_IMPLEMENTED: Final = frozenset({*META_TYPES, RRType.OPT})
 
 
-def answer_class(question: Question) -> Answer | None:
-    """Refuses every class except IN."""
-    if question.request.qclass in (CLASS_IN, CLASS_ANY) or question.settings.compat.lenient_questions:
-        return None
-    return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is served"))
-
-
-def answer_meta(question: Question) -> Answer | None:
-    """Refuses zone transfers, and answers NOTIMP to other meta types (RFC 6895 section 3.1)."""
-    if question.qtype in (RRType.AXFR, RRType.IXFR):
+def refusal(request: Request, settings: DnsSettings) -> Answer | None:
+    """Refuses every class except IN, and zone transfers. Answers NOTIMP to other meta types (RFC 6895 section 3.1)."""
+    if request.qclass not in (CLASS_IN, CLASS_ANY) and not settings.compat.lenient_questions:
+        return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.NOT_SUPPORTED, "only class IN is served"))
+    if request.qtype in _TRANSFERS:
         return Answer(Rcode.REFUSED, authoritative=False, error=ExtendedError(ErrorCode.PROHIBITED, "zone transfers are not served"))
-    if question.qtype in META_TYPES or question.qtype == RRType.OPT:
-        return Answer(Rcode.NOTIMP, authoritative=False)
-    return None
+    return Answer(Rcode.NOTIMP, authoritative=False) if request.qtype in _NOT_IMPLEMENTED else None
 
 
-def answer_outside(question: Question) -> Answer | None:
+def answer_outside(question: Question) -> Answer:
     """Answers REFUSED for names of other domains. ``outside`` lets a recursor resolve the name instead."""
-    if question.zone is not None:
-        return None
     error = ExtendedError(ErrorCode.NOT_AUTHORITATIVE, "outside of the domains served here")
     return Answer(Rcode.REFUSED, authoritative=False, error=error, outside=question.labels)
 
 
-def answer_apex(question: Question) -> Answer | None:
+def answer_apex(question: Question) -> Answer:
     """Gives SOA and NS of the zone, with the addresses of the name servers."""
-    everywhere = question.settings.compat.apex_records_everywhere and question.qtype in (RRType.SOA, RRType.NS)
-    if not isinstance(question.form, Apex) and not everywhere:
-        return None
-    zone = zone_of(question)
-    soa = zone.soa(question.view_reader.serial())
+    soa = question.zone.soa(question.view_reader.serial())
     match question.qtype:
         case RRType.SOA:
             servers, glue = _name_servers(question, soa.owner)
@@ -63,25 +52,12 @@ def answer_apex(question: Question) -> Answer | None:
             return empty_name(question)
 
 
-def answer_name_server(question: Question) -> Answer | None:
+def answer_name_server(question: Question) -> Answer:
     """Gives the addresses of the servers for ``ns``, the primary name server in the SOA record."""
-    if not isinstance(question.form, NameServer):
-        return None
-    zone = zone_of(question)
-    bodies = [body for node in _servers(question) for body in address_bodies(zone.node(node).addresses, question.qtype)]
+    bodies = [body for node in _servers(question) for body in address_bodies(question.zone.node(node).addresses, question.qtype)]
     if not bodies or question.settings.compat.empty_names_nxdomain:
         return empty_name(question)
-    return Answer(choices=distinct(Choice(body) for body in bodies))
-
-
-def answer_empty_name(question: Question) -> Answer | None:
-    """Answers for names that have names under them and no records of their own."""
-    return empty_name(question) if isinstance(question.form, EmptyName) else None
-
-
-def answer_unknown(question: Question) -> Answer | None:
-    """Answers NXDOMAIN for names that no node, service or address can have."""
-    return no_name(question, question.form.reason) if isinstance(question.form, UnknownName) else None
+    return Answer(choices=Choices(Choice(body) for body in bodies))
 
 
 def _servers(question: Question) -> list[Node]:
@@ -92,9 +68,9 @@ def _servers(question: Question) -> list[Node]:
 def _name_servers(question: Question, owner: bytes) -> tuple[tuple[Record, ...], tuple[Record, ...]]:
     """Returns NS records of at most three servers, chosen at random each time, and their addresses. Leaves out servers whose name is not a
     valid host name."""
-    zone = zone_of(question)
+    zone = question.zone
     named = [node for node in _servers(question) if _HOST_LABEL.fullmatch(node.name) and zone.node_name(node.name)]
-    chosen = question.context.source.sample(named, min(MAX_NAME_SERVERS, len(named)))
+    chosen = question.source.sample(named, min(MAX_NAME_SERVERS, len(named)))
     servers = tuple(name_record(RRType.NS, owner, zone.node_name(node.name), question.settings.node_ttl_s) for node in chosen)
     glue = (records_of(zone.node(node).addresses.bodies, zone.node_name(node.name)) for node in chosen)
     return servers, tuple(record for records in glue for record in records)

@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 import struct
 from collections.abc import Iterable, Sequence
+from functools import cached_property
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
@@ -15,7 +16,7 @@ from typing import Final
 from msgspec import Struct
 
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError
-from rostra.dns.core.choices import Choice
+from rostra.dns.core.choices import Choice, Choices, Distance
 from rostra.dns.core.records import Record
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import (
@@ -34,6 +35,7 @@ from rostra.dns.core.wire import (
     TC,
     TCP_SIZE,
     UDP_SIZE,
+    Edns,
     Rcode,
     Request,
     RRType,
@@ -46,73 +48,100 @@ _ADVERTISED_SIZE: Final = 1232
 """The size that answers ask their peers to send at most: no IPv6 link has to fragment it (RFC 9715)."""
 _OPT: Final = struct.Struct("!BHHIH")
 _OPTION: Final = struct.Struct("!HH")
+_BODY: Final = attrgetter("body")
 _CUT: Final = ExtendedError(ErrorCode.OTHER, "cut to fit")
 
 
-class Allowance(Struct, frozen=True):
-    """Limits of a response: its size in bytes, and the number of records in the RRset asked for (0: no limit)."""
+class Reordering(Struct, frozen=True, gc=False):
+    """A response, without its ID, whose choices have one size and refer to no name. So any ``count`` of them fit between the same ``head``
+    and ``tail``."""
 
-    size: int
-    records: int = 0
+    head: bytes
+    owner: bytes
+    tail: bytes
+    choices: Choices
+    count: int
+    distance: Distance | None
+    source: random.Random
+
+    def __call__(self) -> bytes:
+        """Returns the response with a new random order."""
+        return self.head + self.owner.join(map(_BODY, self.choices.draw(self.source, self.count, self.distance))) + self.tail
 
 
-def allowance_of(request: Request, transport: Transport, settings: DnsSettings) -> Allowance:
-    """Returns the limits by the transport and the request's EDNS record."""
+def allowed_size(request: Request, transport: Transport, settings: DnsSettings) -> int:
+    """Returns the largest response in bytes, by the transport and the request's EDNS record."""
     if transport is Transport.TCP:
-        return Allowance(TCP_SIZE)
-    if request.edns is None:
-        return Allowance(UDP_SIZE, settings.udp_answer_limit)
-    return Allowance(max(UDP_SIZE, min(request.edns.payload_size, settings.edns_size_max)))
+        return TCP_SIZE
+    return UDP_SIZE if request.edns is None else max(UDP_SIZE, min(request.edns.payload_size, settings.edns_size_max))
 
 
-def fit(request: Request, answer: Answer, allowance: Allowance, settings: DnsSettings, source: random.Random, *, recursion: bool) -> bytes:
-    """Returns the response. ``recursion``: whether the client may use recursion.
+def fit(
+    request: Request, answer: Answer, transport: Transport, settings: DnsSettings, source: random.Random, recursion: bool
+) -> tuple[bytes, Reordering | None]:
+    """Returns the response, and a cheaper way to its other orders, if there is one. ``recursion``: whether the client may use recursion.
 
     If the RRset asked for does not fit, it is cut and TC is set. Additional records that do not fit are left out without TC (RFC 2181
     section 9). Records that a limit of the settings drops do not set TC either: a client that gets TC discards the answer, and fails if it
     cannot use TCP.
     """
-    opt_room = _opt_room(request, answer.error)
-    writer = MessageWriter(request.question, request.labels, allowance.size - opt_room, compress=not settings.disable_compression)
-    is_whole = writer.add_all(answer.answer)
-    answers = writer.count
+    edns, error = request.edns, answer.error
+    size = allowed_size(request, transport, settings) - (0 if edns is None else _opt_room(edns, error))
+    writer = MessageWriter(request.question, size, compress=not settings.disable_compression)
+    is_whole = not answer.answer or writer.add_all(answer.answer)
+    choices, start, owner = answer.choices, len(writer.buffer), writer.owner(answer.owner)
     chosen: list[Choice] = []
-    if is_whole and answer.choices:
-        chosen, is_whole = _write_choices(writer, answer, allowance, source)
-        answers = writer.count
-    is_whole = writer.add_all(answer.authority) and is_whole
+    if is_whole and choices.records:
+        most = settings.udp_answer_limit if edns is None and transport is Transport.UDP else 0
+        count = min(len(choices.records), answer.limit or TCP_SIZE, most or TCP_SIZE)
+        chosen = _draw_fitting(answer, count, size - start, len(owner) - 2, source)
+        is_whole = len(chosen) == count
+        writer.add_choices(owner, chosen)
+    answers, end = writer.count, len(writer.buffer)
+    is_whole = (not answer.authority or writer.add_all(answer.authority)) and is_whole
     authorities = writer.count - answers
-    if is_whole or chosen:
+    if answer.additional and (is_whole or chosen):
         for _, records in groupby(answer.additional, key=attrgetter("owner")):
             writer.add_whole(tuple(records))
+    if chosen and chosen[0].target:
         writer.add_additional(chosen, repeated=settings.compat.repeated_additional)
-    additionals = writer.count - answers - authorities
-    error = answer.error
     if not is_whole and error is None and writer.room >= _error_size(_CUT):
         error = _CUT
-    opt = _pack_opt(request, error, answer.rcode, min(settings.edns_size_max, _ADVERTISED_SIZE))
-    truncated = answer.is_cut or (not is_whole and settings.enable_truncate)
-    flags = _response_flags(request, answer, truncated=truncated, recursion=recursion)
-    counts = (1 if request.question else 0, answers, authorities, additionals + (1 if opt else 0))
-    return HEADER.pack(request.id, flags, *counts) + bytes(writer.buffer[HEADER_SIZE:]) + opt
+    opt = b"" if edns is None else _pack_opt(edns, error, answer.rcode, settings)
+    flags = _response_flags(request, answer, truncated=answer.is_cut or (not is_whole and settings.enable_truncate), recursion=recursion)
+    additionals = writer.count - answers - authorities + (edns is not None)
+    HEADER.pack_into(writer.buffer, 0, request.id, flags, 1 if request.question else 0, answers, authorities, additionals)
+    response = bytes(writer.buffer) + opt
+    if not chosen or chosen[0].target or choices.size != choices.smallest * len(choices.records):
+        return response, None
+    return response, Reordering(response[2 : start + len(owner)], owner, response[end:], choices, len(chosen), answer.distance, source)
 
 
 def truncated(request: Request, settings: DnsSettings) -> bytes:
     """Returns an empty response with TC, so that the client asks again over TCP. It is never longer than the question."""
-    opt = _pack_opt(request, None, Rcode.NOERROR, min(settings.edns_size_max, _ADVERTISED_SIZE))
+    opt = b"" if request.edns is None else _pack_opt(request.edns, None, Rcode.NOERROR, settings)
     return HEADER.pack(request.id, QR | TC | request.flags & RD, 1, 0, 0, 1 if opt else 0) + request.question + opt
 
 
 class MessageWriter:
     """Writes the sections of a message. A record that does not fit changes nothing."""
 
-    def __init__(self, question: bytes, labels: tuple[bytes, ...], size: int, *, compress: bool) -> None:
+    def __init__(self, question: bytes, size: int, *, compress: bool) -> None:
         self.buffer = bytearray(HEADER_SIZE) + question
         self.count = 0
         self._size = size
         self._compress = compress
-        self._offsets = _suffix_offsets(question, labels) if compress and question else {}
+        self._question = question
         self._qname = _QNAME_POINTER if compress else question[:-4]
+
+    @cached_property
+    def _offsets(self) -> dict[bytes, int]:
+        """The offsets of the names in the message: at first, of the qname and of every name above it. All are in lower case."""
+        name, offsets, start = self._question[:-4].lower(), {}, 0
+        while start < len(name) - 1:
+            offsets[name[start:]] = HEADER_SIZE + start
+            start += 1 + name[start]
+        return offsets
 
     @property
     def room(self) -> int:
@@ -154,14 +183,12 @@ class MessageWriter:
         if sum(len(self.owner(record.owner)) + len(record.body) for record in records) <= self.room:
             self.add_all(records)
 
-    def add_choices(self, name: bytes, choices: Sequence[Choice]) -> None:
-        """Adds records of one owner; the caller has checked that they fit. This is the hot path of large answers, so the records are joined
-        at once instead of added one by one."""
-        owner = self.owner(name)
-        if self._compress and choices[0].target:
+    def add_choices(self, owner: bytes, choices: Sequence[Choice]) -> None:
+        """Adds records after ``owner``, as it is written; the caller has checked that they fit. This is the hot path of large answers, so
+        the records are joined at once instead of added one by one."""
+        if choices and choices[0].target and self._compress:
             self._note_targets(choices, len(owner))
-        self.buffer += owner
-        self.buffer += owner.join([choice.body for choice in choices])
+        self.buffer += owner.join((b"", *map(_BODY, choices)))
         self.count += len(choices)
 
     def _note_targets(self, choices: Sequence[Choice], owner_size: int) -> None:
@@ -197,17 +224,6 @@ class MessageWriter:
         self.buffer += b"".join(parts)
 
 
-def _suffix_offsets(question: bytes, labels: tuple[bytes, ...]) -> dict[bytes, int]:
-    """Returns the offsets of the qname and of every name above it. Keys are in lower case, like all names that are looked up here."""
-    name = question[:-4].lower()
-    offsets: dict[bytes, int] = {}
-    start = 0
-    for label in labels:
-        offsets[name[start:]] = HEADER_SIZE + start
-        start += 1 + len(label)
-    return offsets
-
-
 def _shorten(name: bytes, offsets: dict[bytes, int]) -> bytes:
     """Compresses a name: replaces its longest suffix that is already in the message by a pointer (RFC 1035 section 4.1.4)."""
     start = 0
@@ -219,23 +235,16 @@ def _shorten(name: bytes, offsets: dict[bytes, int]) -> bytes:
     return name
 
 
-def _write_choices(writer: MessageWriter, answer: Answer, allowance: Allowance, source: random.Random) -> tuple[list[Choice], bool]:
-    """Writes choices in a new random order. Returns them, and whether there was room for all that the settings allow.
+def _draw_fitting(answer: Answer, count: int, room: int, excess: int, source: random.Random) -> list[Choice]:
+    """Returns ``count`` choices in a new random order, or as many as fit. ``excess`` is by how much their owner is longer than two bytes.
 
     If records have to be cut, room is kept for the addresses of the others: a client that cannot use TCP needs them.
     """
     choices = answer.choices
-    count = min(len(choices), answer.limit or len(choices), allowance.records or len(choices))
-    excess = len(writer.owner(answer.owner)) - 2
-    if count == len(choices) and choices.size + excess * count <= writer.room:
-        drawn = choices.draw(source, count, answer.distance)
-    else:
-        drawn = choices.draw(source, min(count, writer.room // (choices.smallest + excess) + 1), answer.distance)
-        if sum(2 + excess + len(choice.body) for choice in drawn) > writer.room:
-            drawn = drawn[: _count_fitting(drawn, writer.room, excess)]
-    if drawn:
-        writer.add_choices(answer.owner, drawn)
-    return drawn, len(drawn) == count
+    if choices.size + excess * count <= room:
+        return choices.draw(source, count, answer.distance)
+    drawn = choices.draw(source, min(count, room // (choices.smallest + excess) + 1), answer.distance)
+    return drawn if sum(2 + excess + len(choice.body) for choice in drawn) <= room else drawn[: _count_fitting(drawn, room, excess)]
 
 
 def _count_fitting(drawn: Sequence[Choice], room: int, excess: int) -> int:
@@ -261,12 +270,10 @@ def _response_flags(request: Request, answer: Answer, *, truncated: bool, recurs
     return flags
 
 
-def _opt_room(request: Request, error: ExtendedError | None) -> int:
+def _opt_room(edns: Edns, error: ExtendedError | None) -> int:
     """Returns the size to reserve for the OPT record. The extended error for a cut is not reserved: it only uses room that is left over
     (RFC 8914 section 3)."""
-    if request.edns is None:
-        return 0
-    subnet = _OPTION.size + len(request.edns.client_subnet) if request.edns.client_subnet else 0
+    subnet = _OPTION.size + len(edns.client_subnet) if edns.client_subnet else 0
     return _OPT.size + subnet + (_error_size(error) if error else 0)
 
 
@@ -274,17 +281,14 @@ def _error_size(error: ExtendedError) -> int:
     return _OPTION.size + 2 + len(error.text.encode())
 
 
-def _pack_opt(request: Request, error: ExtendedError | None, rcode: Rcode, size: int) -> bytes:
-    """Returns the OPT record; empty if the request had none (RFC 6891 section 7). The client subnet is returned with scope 0, because the
+def _pack_opt(edns: Edns, error: ExtendedError | None, rcode: Rcode, settings: DnsSettings) -> bytes:
+    """Returns the OPT record for a request that has one (RFC 6891 section 7). The client subnet is returned with scope 0, because the
     answer is the same for every client (RFC 7871)."""
-    if request.edns is None:
-        return b""
     options = b""
-    if request.edns.client_subnet:
-        subnet = request.edns.client_subnet
+    if subnet := edns.client_subnet:
         options += _OPTION.pack(OPTION_CLIENT_SUBNET, len(subnet)) + subnet[:3] + b"\0" + subnet[4:]
     if error is not None:
         text = error.text.encode()
         options += _OPTION.pack(OPTION_EXTENDED_ERROR, 2 + len(text)) + error.code.to_bytes(2, "big") + text
-    ttl = (rcode >> 4) << 24 | (DNSSEC_OK if request.edns.dnssec_ok else 0)
-    return _OPT.pack(0, RRType.OPT, size, ttl, len(options)) + options
+    ttl = (rcode >> 4) << 24 | (DNSSEC_OK if edns.dnssec_ok else 0)
+    return _OPT.pack(0, RRType.OPT, min(settings.edns_size_max, _ADVERTISED_SIZE), ttl, len(options)) + options

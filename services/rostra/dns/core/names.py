@@ -48,9 +48,10 @@ class AddressName(Struct, frozen=True):
 
 
 class UnknownName(Struct, frozen=True):
-    """A name that cannot exist; ``reason`` is a text for people."""
+    """A name that cannot exist here; ``reason`` is a text for people. It may exist in the other ``datacenter``, if that is set."""
 
     reason: str
+    datacenter: str = ""
 
 
 class QueryName(Struct, frozen=True):
@@ -71,16 +72,9 @@ def _node(words: tuple[str, ...]) -> Form:
 
 
 def _service(words: tuple[str, ...]) -> Form:
-    match words:
-        case ():
-            return _EMPTY
-        case (service, tag) if service.startswith("_") and tag.startswith("_"):
-            return _rfc_2782(service, tag)
-        case (*tag_words, service):
-            return ServiceName(service, ".".join(tag_words))
-        case _:
-            pass  # no tuple comes here, but the type checker cannot know it
-    raise AssertionError(words)
+    if len(words) == 2 and _is_underscored(words):
+        return _rfc_2782(*words)
+    return ServiceName(words[-1], ".".join(words[:-1])) if words else _EMPTY
 
 
 def _address(words: tuple[str, ...]) -> Form:
@@ -126,47 +120,20 @@ KINDS: Final[Mapping[str, Callable[[tuple[str, ...]], Form]]] = {
 def read_form(labels: tuple[bytes, ...], datacenter: str) -> Form:
     """Returns the form of a name in ``datacenter``. ``labels`` are the labels under the domain."""
     try:
-        words = tuple(label.decode() for label in labels)
+        words = tuple(map(bytes.decode, labels))
     except UnicodeDecodeError:
         return UnknownName("no name of a node or service")
-    match words:
-        case ():
-            return Apex()
-        case ("ns",):
-            return NameServer()
-        case (*_, kind) if kind in KINDS or _is_underscored(words):
-            return _read_kind(words)
-        case (*_, other) if other in _NOT_SERVED:
-            return UnknownName(f"names under {other} are not served")
-        case (*rest, named, "dc"):
-            return _in_datacenter(tuple(rest), named, datacenter)
-        case ("dc",):
-            return _EMPTY
-        case (*rest, named):
-            return _in_datacenter(tuple(rest), named, datacenter)
-        case _:
-            pass  # no tuple comes here, but the type checker cannot know it
-    raise AssertionError(words)
-
-
-def datacenter_of(labels: tuple[bytes, ...]) -> str:
-    """Returns the datacenter in a name; empty if the name has none. ``labels`` are the labels under the domain."""
-    try:
-        words = tuple(label.decode() for label in labels)
-    except UnicodeDecodeError:
-        return ""
-    match words:
-        case () | ("ns",) | ("dc",):
-            return ""
-        case (*_, kind) if kind in KINDS or kind in _NOT_SERVED or _is_underscored(words):
-            return ""
-        case (*_, "addr", _) | (*_, "addr", _, "dc"):
-            return ""  # an address does not depend on the datacenter
-        case (*_, named, "dc") | (*_, named):
-            return named
-        case _:
-            pass  # no tuple comes here, but the type checker cannot know it
-    raise AssertionError(words)
+    if not words:
+        return Apex()
+    if words[-1] in KINDS or _is_underscored(words):
+        return _read_kind(words)
+    if words == ("ns",):
+        return NameServer()
+    if words[-1] in _NOT_SERVED:
+        return UnknownName(f"names under {words[-1]} are not served")
+    if words[-1] == "dc":
+        words = words[:-1]
+    return _in_datacenter(words[:-1], words[-1], datacenter) if words else _EMPTY
 
 
 def _in_datacenter(words: tuple[str, ...], named: str, datacenter: str) -> Form:
@@ -174,7 +141,7 @@ def _in_datacenter(words: tuple[str, ...], named: str, datacenter: str) -> Form:
         # An address does not depend on the datacenter.
         return _read_kind(words)
     if named != datacenter.lower():
-        return UnknownName("no such kind of name and no such datacenter")
+        return UnknownName("no such kind of name and no such datacenter", named)
     if not words:
         return _EMPTY
     return _read_kind(words)

@@ -9,9 +9,9 @@ from rostra.common.model.catalog import Node, ServiceInstance, ServiceSummary
 from rostra.common.model.plain import plain_address
 from rostra.common.model.topics import NODE_ENTRY_KEY, NODES, SERVICES, Topic, TopicKind, node_key
 from rostra.dns.core.answer import Answer, Question
-from rostra.dns.core.choices import Choice, distinct
-from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, records_of, zone_of
-from rostra.dns.core.names import AddressName, NodeName, read_reverse
+from rostra.dns.core.choices import Choice, Choices
+from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, records_of
+from rostra.dns.core.names import read_reverse
 from rostra.dns.core.records import address_body, make_body, parse_address
 from rostra.dns.core.wire import Rcode, RRType
 from rostra.dns.core.zone import AddressRecords
@@ -21,26 +21,21 @@ MAX_REVERSE_SERVICES: Final = 256
 """A reverse lookup searches the services if no node has the address. In a catalog with more services than this, it searches nodes only."""
 
 
-def answer_address(question: Question) -> Answer | None:
+def answer_address(question: Question, address: IPv4Address | IPv6Address) -> Answer:
     """Answers ``HEX.addr`` with the address in the name."""
-    if not isinstance(question.form, AddressName):
-        return None
-    body = address_body(question.form.address, question.settings.node_ttl_s)
-    addresses = AddressRecords(a=(body,)) if question.form.address.version == 4 else AddressRecords(aaaa=(body,))
+    body = address_body(address, question.settings.node_ttl_s)
+    addresses = AddressRecords(a=(body,)) if address.version == 4 else AddressRecords(aaaa=(body,))
     quirk = question.settings.compat.address_of_any_type
     bodies = addresses.bodies if quirk else address_bodies(addresses, question.qtype)
     return Answer(answer=records_of(bodies)) if bodies else no_data(question)
 
 
-def answer_node(question: Question) -> Answer | None:
+def answer_node(question: Question, name: str) -> Answer:
     """Answers ``NODE.node`` with the node's addresses, its metadata as TXT, or a CNAME if its address is a host name."""
-    if not isinstance(question.form, NodeName):
-        return None
-    name = question.form.node
     entry = question.view_reader.entry(Topic(TopicKind.NODE, name), NODE_ENTRY_KEY)
     if entry is None or not isinstance(entry.value, Node) or node_key(entry.value.name) != node_key(name):  # an ID is no name here
         return _no_node(question, name)
-    records = zone_of(question).node(entry.value)
+    records = question.zone.node(entry.value)
     reason = "" if records.addresses.are_known else "the node's address is neither an IP address nor a host name"
     if records.addresses.host:
         return alias_to(records.addresses, question.settings.node_ttl_s)
@@ -67,15 +62,15 @@ def _no_node(question: Question, name: str) -> Answer:
 def answer_reverse(question: Question) -> Answer | None:
     """Answers ``….in-addr.arpa`` and ``….ip6.arpa`` with the names of the nodes at that address, else of the services. The names are always
     in the first domain."""
-    address = None if question.zone else read_reverse(question.labels)
+    address = read_reverse(question.labels)
     is_asked = question.qtype in (RRType.PTR, RRType.ANY) or question.settings.compat.address_of_any_type
     if address is None or not is_asked:
         return None
-    zone = question.context.zones[0]
+    zone = question.zone
     names = [zone.node_name(node) for node in _nodes_at(question, address)]
     names = names or [zone.service_name(service) for service in _services_at(question, address)]
-    choices = distinct(Choice(make_body(RRType.PTR, question.settings.node_ttl_s, name), name) for name in names if name)
-    if choices:
+    choices = Choices(Choice(make_body(RRType.PTR, question.settings.node_ttl_s, name), name) for name in names if name)
+    if choices.records:
         return Answer(choices=choices)
     if question.settings.compat.unknown_reverse_servfail:
         return Answer(Rcode.SERVFAIL, authoritative=False, offers_recursion=True, outside=question.labels)

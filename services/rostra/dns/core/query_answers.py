@@ -4,49 +4,35 @@ instances that it found, with the TTL of the query."""
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from typing import TypeVar
 
 from msgspec.structs import replace
 
 from rostra.common.model.topics import Entry
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Distance
-from rostra.dns.core.common_answers import no_data, no_name, zone_of
+from rostra.dns.core.common_answers import no_data, no_name
 from rostra.dns.core.found_queries import FoundQuery, MissingQuery
-from rostra.dns.core.names import QueryName
 from rostra.dns.core.service_answers import answer_selection, selection_of
 from rostra.dns.core.zone import InstanceRecords, LeftOut
 
-T = TypeVar("T")
 
-
-def answer_query(question: Question) -> Answer | None:
+def answer_query(question: Question, query: str) -> Answer:
     """Answers ``QUERY.query``. The answer is not cached, because nothing tells when it changes. Raises ``MissingQuery``."""
-    form = question.form
-    if not isinstance(form, QueryName):
-        return None
-    if form.query not in question.context.found:
-        raise MissingQuery(form.query)
-    found = question.context.found[form.query]
+    if query not in question.found:
+        raise MissingQuery(query)
+    found = question.found[query]
     if found is None:
         return replace(no_name(question, "no such prepared query"), is_cacheable=False)
     if not found.instances:
         deny = no_name if question.settings.compat.all_critical_nxdomain else no_data
         return replace(deny(question, "the query found no healthy instance"), is_cacheable=False)
-    own_zone = zone_of(question)
-
-    def keep(kind: object, make: Callable[[], T]) -> T:
-        key = (own_zone, kind)
-        if key not in found.kept:
-            found.kept[key] = make()
-        kept: T = found.kept[key]
-        return kept
-
-    zone = keep("zone", lambda: own_zone.for_query(found.datacenter, found.ttl_s))
-    selection = keep("selection", lambda: selection_of([_chosen(zone.instance(Entry("", 0, each))) for each in found.instances]))
-    ordered = replace(question, context=replace(question.context, distance=_order(found) if found.is_sorted else None))
-    return replace(answer_selection(ordered, selection, zone.service_ttl_s(found.service), keep), is_cacheable=False)
+    if question.zone not in found.kept:
+        zone = question.zone.for_query(found.datacenter, found.ttl_s)
+        instances = [_chosen(zone.instance(Entry("", 0, each))) for each in found.instances]
+        found.kept[question.zone] = selection_of(instances), zone.service_ttl_s(found.service)
+    selection, ttl_s = found.kept[question.zone]
+    ordered = replace(question, distance=_order(found) if found.is_sorted else None)
+    return replace(answer_selection(ordered, selection, ttl_s), is_cacheable=False)
 
 
 def _chosen(instance: InstanceRecords) -> InstanceRecords:

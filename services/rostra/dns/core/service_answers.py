@@ -3,32 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.dns.core.answer import Answer, Question
-from rostra.dns.core.choices import Choice, Choices, distinct
-from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name, zone_of
+from rostra.dns.core.choices import Choice, Choices
+from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name
 from rostra.dns.core.names import ServiceName
 from rostra.dns.core.wire import RRType
-from rostra.dns.core.zone import InstanceRecords, LeftOut, Zone
+from rostra.dns.core.zone import InstanceRecords, LeftOut
 from rostra.views.view import View
 
-T = TypeVar("T")
+Render: TypeAlias = Callable[[Entry], InstanceRecords]
+"""``Zone.instance`` or ``Zone.without_srv``."""
 
 _GIVEN_TYPES: Final = (RRType.A, RRType.AAAA, RRType.ANY, RRType.SRV)
 
 
-class Memo(Protocol):
-    """Returns what ``make`` returns, or returned before for the same kind and selection."""
-
-    def __call__(self, kind: object, make: Callable[[], T]) -> T: ...
-
-
-class Selection(Struct, frozen=True):
+class Selection(Struct, frozen=True, gc=False):
     """The instances that an answer may contain. ``matching`` counts all that match the name, ``unusable`` those that their address leaves
     out. ``usable`` are all that are not left out.
 
@@ -40,47 +35,47 @@ class Selection(Struct, frozen=True):
     unusable: int
     usable: tuple[InstanceRecords, ...]
     hosts: tuple[InstanceRecords, ...]
+    answers: dict[int, Answer]
+    """The records of each type that was asked for."""
 
 
-def answer_service(question: Question) -> Answer | None:
+def answer_service(question: Question, form: ServiceName) -> Answer:
     """Answers ``[TAG.]SERVICE.service`` and RFC 2782's form."""
-    form = question.form
-    if not isinstance(form, ServiceName):
-        return None
-    zone = zone_of(question)
-    view = question.view_reader.rendered(Topic(TopicKind.SERVICE, form.service), zone.instance)
-    if not len(view):
-        return _no_service(question, form)
-    if form.tag and form.tag not in (tags := _tags(view, zone)):
+    zone = question.zone
+    render = zone.instance if question.qtype == RRType.SRV or form.port else zone.without_srv
+    view = question.view_reader.rendered(Topic(TopicKind.SERVICE, form.service), render)
+    if form.tag and len(view) and form.tag not in (tags := _tags(view, render)):
         # With a tag "v1.2", the name "2.SERVICE.service" exists too (RFC 8020).
         is_above_tag = any(tag.endswith(f".{form.tag}") for tag in tags)
         return empty_name(question) if is_above_tag else no_name(question, "no instance of the service has that tag")
-    selection = select(view, zone, form.tag, form.port)
-    if not selection.matching:
-        return no_name(question, "no instance of the service has a port of that name" if form.port else "no such service")
-    return answer_selection(
-        question, selection, zone.service_ttl_s(form.service), lambda kind, make: view.memo((zone, form.tag, form.port, kind), make)
-    )
+    selection = select(view, render, form.tag, form.port)
+    if selection.matching:
+        return answer_selection(question, selection, zone.service_ttl_s(form.service))
+    return no_name(question, "no instance of the service has a port of that name") if len(view) else _no_service(question, form)
 
 
-def answer_selection(question: Question, selection: Selection, ttl_s: float, memo: Memo) -> Answer:
+def answer_selection(question: Question, selection: Selection, ttl_s: float) -> Answer:
     """Answers with the selected instances. ``ttl_s`` is for a CNAME."""
     if not selection.usable:
         return _none_usable(question, selection)
-    if question.qtype != RRType.SRV and selection.hosts:
+    qtype, settings = question.qtype, question.settings
+    if selection.hosts and qtype != RRType.SRV:
         return _alias(question, selection.hosts, ttl_s)
-    qtype = RRType.ANY if question.qtype == RRType.TXT and question.settings.compat.txt_gives_addresses else question.qtype
-    if qtype in _GIVEN_TYPES and (choices := memo(qtype, lambda: _choices(selection.usable, qtype))):
-        answer = Answer(choices=choices, distance=question.context.distance)
-        if qtype == RRType.SRV:
-            return replace(answer, targets=memo("targets", lambda: _targets(selection.usable)))
-        return replace(answer, limit=question.settings.a_record_limit)
-    return no_data(question)
+    if qtype not in _GIVEN_TYPES:
+        if qtype != RRType.TXT or not settings.compat.txt_gives_addresses:
+            return no_data(question)
+        qtype = RRType.ANY
+    answer = selection.answers.get(qtype)
+    if answer is None:
+        answer = selection.answers[qtype] = _records(selection.usable, qtype, settings.a_record_limit)
+    if not answer.choices.records:
+        return no_data(question)
+    return answer if question.distance is None else replace(answer, distance=question.distance)
 
 
-def select(view: View, zone: Zone, tag: str = "", port: str = "") -> Selection:
+def select(view: View, render: Render, tag: str = "", port: str = "") -> Selection:
     """Returns the selection among the instances in the view of a service. Without a tag, all instances match."""
-    return view.memo((zone, tag, port), lambda: selection_of(view.fragments(zone.instance), tag, port))
+    return view.memo((render, tag, port), lambda: selection_of(view.fragments(render), tag, port))
 
 
 def selection_of(instances: Sequence[InstanceRecords], tag: str = "", port: str = "") -> Selection:
@@ -88,11 +83,15 @@ def selection_of(instances: Sequence[InstanceRecords], tag: str = "", port: str 
     matching = [instance for instance in instances if tag in instance.tags] if tag else instances
     if port:
         matching = [replace(instance, srv=instance.ports[port]) for instance in matching if port in instance.ports]
-    usable = tuple(instance for instance in matching if instance.left_out is None)
-    has_addresses = any(instance.addresses.bodies for instance in usable)
-    hosts = () if has_addresses else tuple(instance for instance in usable if instance.addresses.host)
-    unusable = sum(instance.left_out is LeftOut.NO_ADDRESS for instance in matching)
-    return Selection(len(matching), unusable, usable, hosts)
+    usable, hosts, unusable = [], [], 0
+    for instance in matching:
+        if instance.left_out is None:
+            usable.append(instance)
+            if instance.addresses.host:
+                hosts.append(instance)
+        elif instance.left_out is LeftOut.NO_ADDRESS:
+            unusable += 1
+    return Selection(len(matching), unusable, tuple(usable), tuple(hosts) if len(hosts) == len(usable) else (), {})
 
 
 def _no_service(question: Question, form: ServiceName) -> Answer:
@@ -112,32 +111,26 @@ def _none_usable(question: Question, selection: Selection) -> Answer:
     return no_data(question, reason)
 
 
-def _tags(view: View, zone: Zone) -> frozenset[str]:
-    return view.memo(("dns: tags", zone), lambda: frozenset(tag for instance in view.fragments(zone.instance) for tag in instance.tags))
+def _tags(view: View, render: Render) -> frozenset[str]:
+    return view.memo(("dns: tags", render), lambda: frozenset(tag for instance in view.fragments(render) for tag in instance.tags))
 
 
-def _choices(usable: Sequence[InstanceRecords], qtype: int) -> Choices:
+def _records(usable: Sequence[InstanceRecords], qtype: int, address_limit: int) -> Answer:
     if qtype == RRType.SRV:
-        return distinct(instance.srv for instance in usable if instance.srv)
-    return distinct(
-        Choice(body, weight=instance.weight, node=instance.node)
-        for instance in usable
-        for body in address_bodies(instance.addresses, qtype)
-    )
-
-
-def _targets(usable: Sequence[InstanceRecords]) -> tuple[tuple[bytes, ...], ...]:
-    return tuple(dict.fromkeys(instance.addresses.host_labels for instance in usable if instance.addresses.host))
+        targets = dict.fromkeys(instance.addresses.host_labels for instance in usable if instance.addresses.host)
+        return Answer(choices=Choices([instance.srv for instance in usable if instance.srv]), targets=tuple(targets))
+    choices = [Choice(body, b"", (), (), each.weight, each.node) for each in usable for body in address_bodies(each.addresses, qtype)]
+    return Answer(choices=Choices(choices), limit=address_limit)
 
 
 def _alias(question: Question, hosts: Sequence[InstanceRecords], ttl_s: float) -> Answer:
     """Answers with a CNAME to one host, because a name has only one CNAME (RFC 2181 section 10.1). The host is chosen at random each
     time."""
-    if question.context.distance is not None:
-        distance = question.context.distance
+    if question.distance is not None:
+        distance = question.distance
         nearest_s = min(distance(instance.node) for instance in hosts)
         hosts = [instance for instance in hosts if distance(instance.node) == nearest_s]
     weights = [max(instance.weight, 1) for instance in hosts]
-    (chosen,) = question.context.source.choices(hosts, weights)
+    (chosen,) = question.source.choices(hosts, weights)
     answer = alias_to(chosen.addresses, ttl_s)
     return answer if len(hosts) == 1 else replace(answer, is_cacheable=False)

@@ -30,7 +30,7 @@ class MissingView(Exception):
         self.render = render
 
 
-class ViewDependency(Struct, frozen=True):
+class ViewDependency(Struct, frozen=True, gc=False):
     """The answer depends on a whole view. ``loads`` and ``index`` identify its state. There is no reference to the view, so that the hub
     can release it."""
 
@@ -43,7 +43,7 @@ class ViewDependency(Struct, frozen=True):
         return view is not None and view.loads == self.loads and view.index == self.index
 
 
-class EntryDependency(Struct, frozen=True):
+class EntryDependency(Struct, frozen=True, gc=False):
     """The answer depends on one entry of a topic, or on its absence."""
 
     topic: Topic
@@ -75,7 +75,7 @@ class ViewReader:
     def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
         """Returns the view of a topic. Also raises ``MissingView`` if more than ``LARGE`` entries have yet to be rendered."""
         view = self.view(topic)
-        if view.missing(render) > LARGE:
+        if len(view) > LARGE and view.missing(render) > LARGE:
             raise MissingView((topic,), render)
         return view
 

@@ -78,8 +78,10 @@ class Transport(enum.Enum):
     UDP = "udp"
     TCP = "tcp"
 
+    __hash__ = object.__hash__  # faster: Enum's own is a Python function, and each answer is counted by its transport
 
-class Edns(Struct, frozen=True):
+
+class Edns(Struct, frozen=True, gc=False):
     """The OPT record of a question. ``client_subnet`` is the body of that option, or empty."""
 
     payload_size: int
@@ -88,7 +90,7 @@ class Edns(Struct, frozen=True):
     client_subnet: bytes = b""
 
 
-class Request(Struct, frozen=True):
+class Request(Struct, frozen=True, gc=False):
     """A request. ``fault`` is the response code for a malformed or unsupported message, and NOERROR for a well-formed one.
 
     ``labels`` are in lower case (ASCII only: RFC 4343). ``question`` has the original bytes, which the response repeats.
@@ -143,18 +145,13 @@ def _unpack(layout: struct.Struct, message: bytes, offset: int) -> tuple[int, ..
 def _read_name(message: bytes, offset: int) -> tuple[tuple[bytes, ...], int]:
     """Returns the labels of the name and the offset of its end. A pointer is an error, because no name comes before the question."""
     labels: list[bytes] = []
-    start = offset
-    while True:
-        if offset >= len(message):
-            raise _MalformedError
-        size = message[offset]
-        offset += 1
-        if size == 0:
+    lowered, limit = message.lower(), min(len(message), offset + MAX_NAME)
+    while offset < limit and (size := message[offset]) <= MAX_LABEL:
+        offset += 1 + size
+        if not size:
             return tuple(labels), offset
-        if size > MAX_LABEL or offset + size >= len(message) or offset + size - start >= MAX_NAME:
-            raise _MalformedError
-        labels.append(message[offset : offset + size].lower())
-        offset += size
+        labels.append(lowered[offset - size : offset])
+    raise _MalformedError
 
 
 def _read_additionals(message: bytes, offset: int, count: int) -> Edns | None:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
+from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address
+from types import MappingProxyType
 from typing import Final
 
 from msgspec import Struct
@@ -18,7 +20,8 @@ from rostra.dns.core.records import Record, address_body, host_labels, parse_add
 from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.wire import pack_name, split_name
 
-_FAMILIES: Final = ((4, "ipv4"), (6, "ipv6"))
+_MAX_CACHED: Final = 256
+"""Longer addresses are not cached."""
 
 
 class UnusableAddress(Struct, frozen=True):
@@ -30,7 +33,7 @@ class UnusableAddress(Struct, frozen=True):
     address: str
 
 
-class AddressRecords(Struct, frozen=True):
+class AddressRecords(Struct, frozen=True, gc=False):
     """The address of a node or instance: bodies of A and AAAA records, or the packed name of a host. All are empty if the address in the
     catalog is unusable."""
 
@@ -46,6 +49,9 @@ class AddressRecords(Struct, frozen=True):
     @property
     def are_known(self) -> bool:
         return bool(self.a or self.aaaa or self.host)
+
+
+_UNUSABLE: Final = AddressRecords()
 
 
 class NodeRecords(Struct, frozen=True):
@@ -69,17 +75,17 @@ _TOO_BAD: Final = {HealthStatus.CRITICAL: LeftOut.CRITICAL}
 _NOT_PASSING: Final = {**_TOO_BAD, HealthStatus.WARNING: LeftOut.WARNING}
 
 
-class InstanceRecords(Struct, frozen=True):
-    """An instance: its weight and tags, and all its records. ``srv`` is None if the instance has no usable address."""
+class InstanceRecords(Struct, frozen=True, gc=False):
+    """An instance: its weight and tags, and its records. ``srv`` is None without a usable address, and in ``Zone.without_srv``."""
 
     node: str
     left_out: LeftOut | None
     """Why no answer contains the instance. None: answers may contain it."""
     weight: int
-    tags: frozenset[str]
+    tags: tuple[str, ...]
     addresses: AddressRecords
-    srv: Choice | None
-    ports: Mapping[str, Choice | None] = {}
+    srv: Choice | None = None
+    ports: Mapping[str, Choice | None] = MappingProxyType({})
     """The SRV record of each port, by its name in lower case."""
 
 
@@ -94,6 +100,7 @@ class Zone:
         self.labels = tuple(label.lower() for label in split_name(domain))
         self._targets = tuple(split_name(settings.domain)) if settings.compat.primary_domain_only else self.labels
         self._service_ttl_s = {pattern.lower(): ttl_s for pattern, ttl_s in settings.service_ttl_s.items()}
+        self._patterns = sorted((pattern for pattern in self._service_ttl_s if pattern.endswith("*")), key=len, reverse=True)
         self._datacenter = settings.datacenter.lower().encode()
         self._left_out = _NOT_PASSING if settings.only_passing else _TOO_BAD
 
@@ -128,39 +135,48 @@ class Zone:
             self._unusable.append(UnusableAddress(node.name, "", node.address))
         return NodeRecords(addresses, () if addresses.host else txt_bodies(node.meta, ttl_s))
 
-    def instance(self, entry: Entry) -> InstanceRecords:
-        """Returns an instance's records. They depend on the entry alone, as ``View.fragments`` requires."""
+    def without_srv(self, entry: Entry) -> InstanceRecords:
+        """Returns an instance's records of addresses. They depend on the entry alone, as ``View.fragments`` requires."""
         instance = entry.value
         assert isinstance(instance, ServiceInstance)
-        service = instance.service
-        status = instance.status
-        weight = max(0, service.weights.passing if status is HealthStatus.PASSING else service.weights.warning)
-        ttl_s = self.service_ttl_s(service.name)
-        tagged = {tag: place.address for tag, place in service.tagged_addresses.items()}
-        addresses = _addresses(service.address or instance.node.address, tagged or _node_families(instance), ttl_s)
-        srv: Choice | None = None
-        ports: dict[str, Choice | None] = {each.name.lower(): None for each in service.ports}
-        if addresses.are_known:
-            target, bodies, texts = self._target(instance, addresses, ttl_s)
+        node, service, status = instance.node, instance.service, instance.status
+        tagged = {} if service.address else node.tagged_addresses
+        if service.tagged_addresses:
+            tagged = {tag: place.address for tag, place in service.tagged_addresses.items()}
+        addresses = _addresses(service.address or node.address, tagged, self.service_ttl_s(service.name))
+        is_passing = status is HealthStatus.PASSING
+        left_out = None if is_passing else self._left_out.get(status)
+        if addresses is _UNUSABLE:
+            own = (service.id, service.address) if service.address else ("", node.address)
+            self._unusable.append(UnusableAddress(node.name, *own))
+            left_out = left_out or LeftOut.NO_ADDRESS
+        weight = service.weights.passing if is_passing else service.weights.warning
+        return InstanceRecords(node.name, left_out, max(0, weight), tuple(map(str.lower, service.tags)), addresses)
 
-            def at(port: int) -> Choice:
-                body = srv_body(target, port=port & 0xFFFF, weight=min(weight, 0xFFFF), ttl_s=ttl_s)
-                return Choice(body, target, bodies, texts, weight, instance.node.name)
+    def instance(self, entry: Entry) -> InstanceRecords:
+        """Returns all records of an instance. Those for SRV questions cost several times as much as the others."""
+        records, instance = self.without_srv(entry), entry.value
+        assert isinstance(instance, ServiceInstance)
+        ports, ttl_s = instance.service.ports, self.service_ttl_s(instance.service.name)
+        if not records.addresses.are_known:
+            return replace(records, ports={each.name.lower(): None for each in ports})
+        target, bodies, texts = self._target(instance, records.addresses, ttl_s)
 
-            srv, ports = at(place_of(instance)[1]), {each.name.lower(): at(each.port) for each in service.ports}
-        else:
-            own = (service.id, service.address) if service.address else ("", instance.node.address)
-            self._unusable.append(UnusableAddress(instance.node.name, *own))
-        left_out = self._left_out.get(status) or (None if addresses.are_known else LeftOut.NO_ADDRESS)
-        return InstanceRecords(instance.node.name, left_out, weight, frozenset(tag.lower() for tag in service.tags), addresses, srv, ports)
+        def at(port: int) -> Choice:
+            body = srv_body(target, port=port & 0xFFFF, weight=min(records.weight, 0xFFFF), ttl_s=ttl_s)
+            return Choice(body, target, bodies, texts, records.weight, records.node)
+
+        return replace(records, srv=at(place_of(instance)[1]), ports={each.name.lower(): at(each.port) for each in ports})
 
     def service_ttl_s(self, service: str) -> float:
         """Returns the TTL of a service: that of its exact name, else of the longest ``prefix*``, else of ``*``, else 0. Ignores case."""
-        table, service = self._service_ttl_s, service.lower()
-        if service in table:
-            return table[service]
-        patterns = (pattern for pattern in table if pattern.endswith("*") and service.startswith(pattern[:-1]))
-        return table[longest] if (longest := max(patterns, key=len, default="")) else 0.0
+        service = service.lower()
+        if service in self._service_ttl_s:
+            return self._service_ttl_s[service]
+        for pattern in self._patterns:
+            if service.startswith(pattern[:-1]):
+                return self._service_ttl_s[pattern]
+        return 0.0
 
     def _target(
         self, instance: ServiceInstance, addresses: AddressRecords, ttl_s: float
@@ -180,30 +196,24 @@ class Zone:
         return self.address_name(address), (address_body(address, ttl_s),), ()
 
 
-def _node_families(instance: ServiceInstance) -> Mapping[str, str]:
-    """Returns the node's tagged addresses for an instance without an address of its own."""
-    return {} if instance.service.address else instance.node.tagged_addresses
-
-
 def _addresses(text: str, tagged: Mapping[str, str], ttl_s: float) -> AddressRecords:
     """Returns the address ``text``, and for the other address family the address that is tagged for the LAN. A WAN address, as
     ``translate_wan_addrs`` gives it, has the one that is tagged for the WAN if there is one."""
     is_wan = tagged.get("wan") == text != tagged.get("lan")
-    text = plain_address(text)[0]
-    primary = parse_address(text)
+    ipv4 = (is_wan and tagged.get("wan_ipv4")) or tagged.get("lan_ipv4", "")
+    ipv6 = (is_wan and tagged.get("wan_ipv6")) or tagged.get("lan_ipv6", "")
+    return (_pack if len(text) + len(ipv4) + len(ipv6) <= _MAX_CACHED else _pack.__wrapped__)(text, ipv4, ipv6, ttl_s)
+
+
+@lru_cache(maxsize=4096)  # the address of a node comes with each of its instances
+def _pack(text: str, ipv4: str, ipv6: str, ttl_s: float) -> AddressRecords:
+    host = plain_address(text)[0]
+    primary = parse_address(host)
     if primary is None:
-        labels = host_labels(text)
-        return AddressRecords(host=pack_name(labels), host_labels=tuple(label.lower() for label in labels)) if labels else AddressRecords()
-    bodies: dict[int, bytes] = {primary.version: address_body(primary, ttl_s)}
-    for family, tag in _FAMILIES:
-        other = parse_address(plain_address((is_wan and tagged.get(f"wan_{tag}")) or tagged.get(f"lan_{tag}", ""))[0])
-        if other is not None and other.version == family:
-            bodies.setdefault(family, address_body(other, ttl_s))
-    a, aaaa = ((bodies[family],) if family in bodies else () for family, _ in _FAMILIES)
-    return AddressRecords(a, aaaa)
-
-
-def find_zone(zones: Iterable[Zone], labels: tuple[bytes, ...]) -> Zone | None:
-    """Returns the zone of a name: the longest domain that is a suffix of the name."""
-    found = [zone for zone in zones if labels[len(labels) - len(zone.labels) :] == zone.labels]
-    return max(found, key=lambda zone: len(zone.labels), default=None)
+        labels = host_labels(host)
+        return AddressRecords(host=pack_name(labels), host_labels=tuple(label.lower() for label in labels)) if labels else _UNUSABLE
+    tagged = ipv6 if primary.version == 4 else ipv4
+    other = parse_address(plain_address(tagged)[0]) if tagged else None
+    first = (address_body(primary, ttl_s),)
+    second = () if other is None or other.version == primary.version else (address_body(other, ttl_s),)
+    return AddressRecords(first, second) if primary.version == 4 else AddressRecords(second, first)

@@ -135,16 +135,20 @@ class Subscriptions:
         content = near.read(topic, self.token_of(topic, ()), self.history.place)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
-        found = self._kept.take(topic) or TopicSubscription(topic, now)
         self.history.reached(near.place)
-        view, keys = found.view, {entry.key for entry in content.entries}
-        view.hides = content.hides
-        if view.history != self.history.name or found.visible_set != content.visible_set:
-            view.drop()
-            view.load(self.history.name, content.index, content.entries)
+        if found is None:
+            found = TopicSubscription(topic, now)
         else:
+            self._kept.take(topic)
+        view = found.view
+        view.hides = content.hides
+        if view.history == self.history.name and found.visible_set == content.visible_set:
+            keys = {entry.key for entry in content.entries}
             gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
             view.apply(content.index, [*gone, *(entry for entry in content.entries if view.get(entry.key) != entry)])
+        else:
+            view.history = ""  # so it takes any index
+            view.load(self.history.name, content.index, content.entries)
         found.version, found.visible_set, found.kept_at = version, content.visible_set, now
         self._kept.share(found)
         self._kept.put(found)
