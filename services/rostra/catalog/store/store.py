@@ -154,7 +154,8 @@ class Store:
         node, service = self.node(key[0]), self.services.get(key)
         if node is None or service is None:
             return None
-        return ServiceInstance(node, service, (*self.checks_of(key[0], ""), *self.checks_of(*key)))
+        checks = self.checks.all_of((*self._checks_of.get((key[0], ""), ()), *self._checks_of.get(key, ())))
+        return ServiceInstance(node, service, tuple(checks))
 
     def summary(self, name: str) -> ServiceSummary | None:
         """The summary of the service name in this exact spelling."""
