@@ -42,11 +42,10 @@ class DatagramDoor:
         udp.setblocking(False)
         with contextlib.suppress(OSError):
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
-        if udp.getsockname()[0] in _WILDCARDS:
+        self._is_wildcard = udp.getsockname()[0] in _WILDCARDS
+        if self._is_wildcard:
             _ask_for_destination(udp)
-            self._loop.add_reader(udp, self._read_with_destination)
-        else:
-            self._loop.add_reader(udp, self._read)
+        self._loop.add_reader(udp, self._read)
 
     def stop_reading(self) -> None:
         self._loop.remove_reader(self._socket)
@@ -57,22 +56,18 @@ class DatagramDoor:
 
     def _read(self) -> None:
         self._responder.freshness.update()
-        receive, taken = self._socket.recvfrom, 0
-        with contextlib.suppress(OSError):
-            while taken < BURST:
-                message, client = receive(MAX_QUESTION)
-                taken += 1
-                self._take(message, client, None)
-        self._crowded = taken > 1
-
-    def _read_with_destination(self) -> None:
-        self._responder.freshness.update()
-        receive, taken = self._socket.recvmsg, 0
-        with contextlib.suppress(OSError):
-            while taken < BURST:
-                message, ancillary, _, client = receive(MAX_QUESTION, _ANCILLARY)
-                taken += 1
-                self._take(message, client, [_as_source(*item) for item in ancillary])
+        taken, source = 0, None
+        while taken < BURST:
+            try:
+                if self._is_wildcard:
+                    message, ancillary, _, client = self._socket.recvmsg(MAX_QUESTION, _ANCILLARY)
+                    source = [_as_source(*item) for item in ancillary]
+                else:
+                    message, client = self._socket.recvfrom(MAX_QUESTION)
+            except OSError:
+                break
+            taken += 1
+            self._take(message, client, source)
         self._crowded = taken > 1
 
     def _take(self, message: bytes, client: Address, source: Ancillary | None) -> None:

@@ -75,8 +75,12 @@ class _CachedAnswer:
         self._turn = 0
 
     def is_current(self, get_view: GetView) -> bool:
-        for dependency in self._dependencies:  # noqa: SIM110 - a generator costs more than the check itself
-            if not dependency.is_current(get_view):
+        """Raises ``MissingView`` for the first dependency, because a new answer would read that view first too."""
+        for dependency in self._dependencies:
+            view = get_view(dependency.topic)
+            if view is None and dependency is self._dependencies[0]:
+                raise MissingView((dependency.topic,))
+            if view is None or not dependency.is_current(view):
                 return False
         return True
 
@@ -160,9 +164,12 @@ class Core:
         is_plain = transport is Transport.UDP and not recursion and not cut_off
         key = message[2:] if is_plain else message[2:] + _variant(transport, recursion, cut_off)
         finished = self._cache.get(key)
-        if finished is not None and ((epoch and finished.epoch == epoch) or finished.is_current(get_view)):
-            finished.epoch = epoch
-            return message[:2] + (finished.only or finished.next(anew=alone))
+        try:
+            if finished is not None and ((epoch and finished.epoch == epoch) or finished.is_current(get_view)):
+                finished.epoch = epoch
+                return message[:2] + (finished.only or finished.next(anew=alone))
+        except MissingView as missing:
+            return missing.with_traceback(None)
         request = parse_request(message)
         if request is None:
             return None
@@ -179,7 +186,7 @@ class Core:
         try:
             answer = refusal(request, settings) or answer_question(question)
         except (MissingView, MissingQuery) as missing:
-            return missing
+            return missing.with_traceback(None)  # with the frame of the caller, which keeps the outcome, it would be a cycle
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))
         if answer.outside is not None and recursion and request.recursion_desired:

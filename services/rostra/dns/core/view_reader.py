@@ -38,9 +38,8 @@ class ViewDependency(Struct, frozen=True, gc=False):
     loads: int
     index: int
 
-    def is_current(self, get_view: GetView) -> bool:
-        view = get_view(self.topic)
-        return view is not None and view.loads == self.loads and view.index == self.index
+    def is_current(self, view: View) -> bool:
+        return view.loads == self.loads and view.index == self.index
 
 
 class EntryDependency(Struct, frozen=True, gc=False):
@@ -50,9 +49,8 @@ class EntryDependency(Struct, frozen=True, gc=False):
     key: str
     entry: Entry | None
 
-    def is_current(self, get_view: GetView) -> bool:
-        view = get_view(self.topic)
-        return view is not None and view.get(self.key) is self.entry
+    def is_current(self, view: View) -> bool:
+        return view.get(self.key) is self.entry
 
 
 Dependency: TypeAlias = ViewDependency | EntryDependency
