@@ -55,8 +55,10 @@ class DatagramDoor:
         self._socket.close()
 
     def _read(self) -> None:
+        """Sends the responses after the last question is answered. Sending can wake a local client, which then displaces this process
+        from the processor and its caches."""
         self._responder.freshness.update()
-        taken, source = 0, None
+        taken, source, responses = 0, None, []
         while taken < BURST:
             try:
                 if self._is_wildcard:
@@ -67,19 +69,22 @@ class DatagramDoor:
             except OSError:
                 break
             taken += 1
-            self._take(message, client, source)
+            if response := self._take(message, client, source):
+                responses.append((response, client, source))
         self._crowded = taken > 1
+        for response, client, source in responses:
+            self._send(response, client, source)
 
-    def _take(self, message: bytes, client: Address, source: Ancillary | None) -> None:
-        if self._responder.rate_limit is not None:
-            ruling = self._responder.rate_limit.rule(client[0], self._loop.time())
-            if ruling is not Ruling.ANSWER:
-                return self._limited(ruling, message, client, source)
-        outcome = self._responder.try_answer(message, Transport.UDP, client[0], alone=not self._crowded)
-        if type(outcome) is bytes:
-            self._send(outcome, client, source)
-        elif outcome is not None and not isinstance(outcome, bytes):
-            self._responder.defer(self._later(outcome, message, client, source))
+    def _take(self, message: bytes, client: Address, source: Ancillary | None) -> bytes | None:
+        """Returns the response, if one is due now."""
+        responder = self._responder
+        if responder.rate_limit is not None and (ruling := responder.rate_limit.rule(client[0], self._loop.time())) is not Ruling.ANSWER:
+            metrics.RATE_LIMITED.inc()
+            return responder.core.truncated(message) if ruling is Ruling.SLIP else None
+        outcome = responder.try_answer(message, Transport.UDP, client[0], alone=not self._crowded)
+        if outcome is None or isinstance(outcome, bytes):
+            return outcome
+        responder.defer(self._later(outcome, message, client, source))
         return None
 
     async def _later(self, needed: Needed, message: bytes, client: Address, source: Ancillary | None) -> None:
@@ -96,11 +101,6 @@ class DatagramDoor:
                 self._socket.sendmsg((response,), source, 0, client)
         except OSError:
             metrics.SEND_FAILED.inc()
-
-    def _limited(self, ruling: Ruling, message: bytes, client: Address, source: Ancillary | None) -> None:
-        metrics.RATE_LIMITED.inc()
-        if ruling is Ruling.SLIP and (response := self._responder.core.truncated(message)) is not None:
-            self._send(response, client, source)
 
 
 def _ask_for_destination(udp: socket.socket) -> None:
