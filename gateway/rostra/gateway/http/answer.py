@@ -27,11 +27,12 @@ KEEPS_OLD: Final = b"Connection: keep-alive\r\n"
 """The same for an HTTP/1.0 client that requested it."""
 CLOSES: Final = b"Connection: close\r\n"
 
+LENGTH: Final = b"Content-Length: %d\r\n"
 CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
 UNTIL_CLOSED: Final = b""
 """Framing of a body of unknown length in HTTP/1.0, which has no chunks: the end of the connection ends the body."""
 
-_PHRASES: Final = {status.value: f"HTTP/1.1 {status.value} {status.phrase}\r\n".encode() for status in HTTPStatus}
+_PHRASES: Final = {status.value: f"HTTP/1.1 {status.value} {status.phrase}".encode() for status in HTTPStatus}
 
 
 class HttpError(RostraError):
@@ -103,19 +104,12 @@ class Date:
         return self._text
 
 
-def length_header(length: int) -> bytes:
-    return b"Content-Length: %d\r\n" % length
-
-
 def encode_head(status: int, headers: Sequence[Header], date: bytes, framing: bytes, connection: bytes) -> bytes:
     """Status line and headers. ``framing`` is the header that says where the body ends, ``connection`` the ``Connection`` header."""
-    parts = [_PHRASES.get(status) or f"HTTP/1.1 {status} \r\n".encode()]
-    for name, value in headers:
-        parts += (name, b": ", value, b"\r\n")
-    parts += (b"Date: ", date, b"\r\n", framing, connection, b"\r\n")
-    return b"".join(parts)
+    line = _PHRASES.get(status) or b"HTTP/1.1 %d " % status
+    return b"\r\n".join([line, *map(b": ".join, headers), b"Date: " + date, framing + connection, b""])
 
 
 def encode(answer: Answer, date: bytes, connection: bytes = KEEPS) -> bytes:
     """The whole answer in wire format."""
-    return encode_head(answer.status, answer.headers, date, length_header(len(answer.body)), connection) + answer.body
+    return encode_head(answer.status, answer.headers, date, LENGTH % len(answer.body), connection) + answer.body

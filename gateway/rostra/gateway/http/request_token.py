@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Mapping
 from typing import Final
 
 from rostra.common.model.secret import is_secret
@@ -17,10 +16,8 @@ def request_token(request: Request) -> str:
     """The secret in ``?token=``, else in ``X-Consul-Token``, else in ``Authorization: Bearer``; empty if there is none. Other schemes of
     authorization are ignored, because they can belong to a proxy."""
     parameters, headers = request.parameters, request.headers
-    text = ("token" in parameters and parameters.get("token")) or headers.get("x-consul-token", "").strip() or _bearer(headers)
+    text = ("token" in parameters and parameters.get("token")) or headers.get("x-consul-token", "").strip()
+    if not text and "authorization" in headers:
+        scheme, _, credentials = headers["authorization"].strip().partition(" ")
+        text = credentials.strip() if scheme.lower() == "bearer" else ""
     return text if not text or is_secret(text) else NO_SUCH_TOKEN
-
-
-def _bearer(headers: Mapping[str, str]) -> str:
-    scheme, _, credentials = headers.get("authorization", "").strip().partition(" ")
-    return credentials.strip() if scheme.lower() == "bearer" else ""

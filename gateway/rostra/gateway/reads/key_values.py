@@ -48,21 +48,20 @@ class _KeyRecord(Struct, rename="pascal", gc=False):
     modify_index: int
 
 
-def _shown(record: KeyValue) -> _KeyRecord:
-    key = record.key.decode() if record.key.isascii() else Raw(key_name(record.key))
-    return _KeyRecord(
-        record.lock_index, key, record.flags, record.value or None, record.session or UNSET, record.create_index, record.modify_index
-    )
-
-
 def key_json(record: KeyValue) -> bytes:
     """The record of a key."""
-    return encode_json(_shown(record))
+    return keys_json((record,))[1:-1]
 
 
 def keys_json(records: Sequence[KeyValue]) -> bytes:
     """The list of these records."""
-    return encode_json([*map(_shown, records)])
+    shown = []
+    for each in records:
+        key = each.key.decode() if each.key.isascii() else Raw(key_name(each.key))
+        shown.append(
+            _KeyRecord(each.lock_index, key, each.flags, each.value or None, each.session or UNSET, each.create_index, each.modify_index)
+        )
+    return encode_json(shown)
 
 
 def names_json(records: Sequence[KeyValue]) -> bytes:

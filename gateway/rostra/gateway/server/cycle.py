@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 from typing import Final
 
+from msgspec import field
 from msgspec.structs import replace
 
 from rostra.common.model.changes import Command
@@ -21,9 +22,8 @@ from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.request import Request
 from rostra.gateway.reads.key_get import KeyGet
-from rostra.gateway.server.reply import ClientGone, Connection, Reply
+from rostra.gateway.server.reply import ClientGone, Reply
 from rostra.gateway.server.request_log import StartedRequest
-from rostra.gateway.server.router import Head
 from rostra.gateway.server.view_reads import ViewRead
 from rostra.views.reader import Outcome
 
@@ -34,39 +34,21 @@ STREAM_BUFFER_BYTES: Final = 256 * 1024
 class Cycle(Reply):
     """One request and its answer. A request with a ``ready`` answer takes no steps."""
 
-    __slots__ = (
-        "_arrived",
-        "_body",
-        "_is_whole",
-        "_view_read",
-        "awaits_continue",
-        "excess_bytes",
-        "is_from_memo",
-        "is_started",
-        "logged",
-        "ready",
-        "step",
-        "streams_body",
-        "way",
-    )
-
-    def __init__(self, protocol: Connection, head: Head, connection: bytes, *, is_old: bool = False, ready: Answer | None = None) -> None:
-        super().__init__(protocol, head, connection, is_old=is_old)
-        self.ready = ready
-        self.streams_body = head.route is not None and head.route.streams_body
-        self.awaits_continue = False
-        self.excess_bytes = 0
-        self.is_from_memo = False
-        self.is_started = False
-        self.logged: StartedRequest | None = None
-        self.step: Step | None = None
-        """Of a followed request, if it has a span or calls other services."""
-        self.way = "route"
-        """What answers: ``view``, ``catalog`` or ``route``."""
-        self._body = bytearray()
-        self._is_whole = False
-        self._arrived: asyncio.Event | None = None
-        self._view_read: ViewRead | None = None
+    ready: Answer | None = None
+    streams_body: bool = False
+    awaits_continue: bool = False
+    excess_bytes: int = 0
+    is_from_memo: bool = False
+    is_started: bool = False
+    logged: StartedRequest | None = None
+    step: Step | None = None
+    """Of a followed request, if it has a span or calls other services."""
+    way: str = "route"
+    """What answers: ``view``, ``catalog`` or ``route``."""
+    _body: bytearray = field(default_factory=bytearray)
+    _is_whole: bool = False
+    _arrived: asyncio.Event | None = None
+    _view_read: ViewRead | None = None
 
     # The body
 
@@ -102,7 +84,7 @@ class Cycle(Reply):
     def start(self) -> None:
         """Called when it is the turn of this request, and again when its body is complete. Takes the steps once they can begin. No
         GET needs its body."""
-        head, protocol = self.head, self._protocol
+        head, route, protocol = self.head, self.head.route, self._protocol
         if self.is_started or not (self._is_whole or self.streams_body or head.method == "GET" or self.ready is not None):
             return
         self.is_started = True
@@ -113,24 +95,22 @@ class Cycle(Reply):
             elif PARENT_KEY in headers:
                 self.trace = accept("", headers[PARENT_KEY])
             if SPANS.start is not None:
-                span = SPANS.start("gateway", f"{head.method} {head.route.path}" if head.route else head.method or "HTTP", self.trace)
+                span = SPANS.start("gateway", f"{head.method} {route.path}" if route else head.method or "HTTP", self.trace)
                 self.trace, self.step = span.trace, Step(span.trace, span)
-            is_question = head.route is not None and head.route.is_question
+            is_question = route is not None and route.is_question
             ready = self.ready or self.door.rules.refusal(
                 head.method, head.path, protocol.peer, headers, is_tls=protocol.is_tls, is_question=is_question
             )
             if ready is not None:
                 self.send(ready)
-            elif head.route is None or not self._begin_without_task(head.route):
+            elif route is None or not (route.read or route.command) or not self._begin_without_task(route):
                 self.answer_in_task()
         except Exception as error:
             self.fail(error)
 
     def _begin_without_task(self, route: Route) -> bool:
-        if route.read is None and route.command is None:
-            return False
         door = self.door
-        request = door.guard.admit_now(route, self._request())
+        request = door.guard.admit_now(route, self.head.request(bytes(self._body), self._protocol.peer))
         if request is None:
             return False
         if route.command is not None:
@@ -148,7 +128,7 @@ class Cycle(Reply):
             door.key_gets.join(self, read, request)
         elif read is not None:
             self.way = "view"
-            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task)
+            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task, read.options.index > 0)
             self._view_read.start()
         return read is not None
 
@@ -177,19 +157,12 @@ class Cycle(Reply):
         if (answer := await door.router.answer_without_route(head)) is not None:
             return answer
         assert head.route is not None
-        return await door.guard.act_for(head.route, self._request(), partial(door.router.answer, head, may_block=may_block))
-
-    def _request(self) -> Request:
+        request = head.request(b"" if self.streams_body else bytes(self._body), self._protocol.peer)
         if self.streams_body:
-            return replace(self.head.request(b"", self._protocol.peer), stream=self._parts())
-        return self.head.request(bytes(self._body), self._protocol.peer)
+            request = replace(request, stream=self._parts())
+        return await door.guard.act_for(head.route, request, partial(door.router.answer, head, may_block=may_block))
 
     # The end
-
-    @property
-    def is_read(self) -> bool:
-        """Whether the route gave a catalog read or the get of a key."""
-        return self.way != "route"
 
     @property
     def has_no_end(self) -> bool:

@@ -72,7 +72,9 @@ class Guard:
         secret = self.secret_of(request)
         TOKEN.set(secret)
         CLIENT.set("" if route.method == "GET" else request.client)
-        needed = route.rights_for(request) if secret or self.is_on else ()
+        if not secret and not self.is_on:
+            return await work(request)
+        needed = route.rights_for(request)
         callers = self._callers_for(route, request) if needed else None
 
         async def attempt(rights: Rights) -> T:

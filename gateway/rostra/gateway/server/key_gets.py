@@ -27,6 +27,7 @@ from rostra.common.tracing.steps import TRACES
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.request import Request
 from rostra.gateway.reads.key_get import KeyGet
+from rostra.views.callers import EVERYBODY
 
 MAX_KEYS: Final = 1024
 """Keys in one request to the catalog."""
@@ -75,11 +76,13 @@ class KeyGets:
 
     def join(self, cycle: Asker, get: KeyGet, request: Request) -> None:
         """Adds an admitted request. Raises ``PermissionDenied`` if its token may not read the key."""
-        caller, is_alone = request.rights.caller, not is_secret(request.secret)
-        if isinstance(get.key, bytes):
-            caller.require(Resource.KEY, Level.READ, rule_name(get.key))
-        elif not caller.permissions[Resource.KEY].allows_all(rule_prefix(get.key.prefix), Level.READ):
-            is_alone = True  # the catalog would say so
+        caller, is_alone = request.rights.caller, False
+        if request.rights is not EVERYBODY or request.secret:
+            is_alone = not is_secret(request.secret)
+            if isinstance(get.key, bytes):
+                caller.require(Resource.KEY, Level.READ, rule_name(get.key))
+            elif not caller.permissions[Resource.KEY].allows_all(rule_prefix(get.key.prefix), Level.READ):
+                is_alone = True  # the catalog would say so
         self._add(Asked(cycle, get, request), is_alone=is_alone)
 
     def _add(self, asked: Asked, *, is_alone: bool) -> None:

@@ -122,7 +122,7 @@ class HttpProtocol(asyncio.Protocol):
         """Ends the connection. Returns True if it ends only after the answer that a handler is making."""
         self._take_held()
         current = self._current
-        if current is None or not current.is_started or current.is_stream or current.is_read:
+        if current is None or not current.is_started or current.is_stream or current.way != "route":
             self.give_up()
             return False
         current.connection = CLOSES
@@ -136,7 +136,7 @@ class HttpProtocol(asyncio.Protocol):
             if not current.has_begun:
                 current.cancel()
                 may_have_written = current.is_started and current.head.method != "GET"
-                self._current = Cycle(self, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
+                self._current = Cycle(self, self.door, current.head, CLOSES, ready=STOPS_IN_WRITE if may_have_written else STOPS)
                 self._current.start()
         self.close()
 
@@ -149,7 +149,7 @@ class HttpProtocol(asyncio.Protocol):
         current.connection = CLOSES
         if (head := self.door.router.without_blocking(current.head)) is not None and not current.has_begun:
             current.cancel()
-            self._current = Cycle(self, head, CLOSES)
+            self._current = Cycle(self, self.door, head, CLOSES)
             self._current.start()
         return True
 
@@ -278,7 +278,7 @@ class HttpProtocol(asyncio.Protocol):
             self.transport.close()
             return
         self._lingers = why in STILL_SENDING
-        self._begin(Cycle(self, head, CLOSES, ready=text_answer(status, text)))
+        self._begin(Cycle(self, self.door, head, CLOSES, ready=text_answer(status, text)))
 
     def _drop_unfinished(self) -> bool:
         """Drops the request that is still being received. Returns False if its answer has begun."""
@@ -323,7 +323,7 @@ class HttpProtocol(asyncio.Protocol):
         connection = CLOSES if self.door.is_closing or not parser.should_keep_alive() else KEEPS_OLD if is_old else KEEPS
         if url == b"*" and method == "OPTIONS":  # asks about the server as a whole (RFC 9110 section 9.3.7)
             self._body_limit = BodyLimit(self.door.limits.body_bytes)
-            cycle = Cycle(self, Head(method, url, headers), connection, ready=Answer(200, ()))
+            cycle = Cycle(self, self.door, Head(method, url, headers), connection, ready=Answer(200, ()))
         else:
             cycle = self._open(self.door.router.head(method, url, headers), connection, is_old=is_old, waits=waits)
         if self._body_limit is None:
@@ -356,20 +356,22 @@ class HttpProtocol(asyncio.Protocol):
     def _open(self, head: Head, connection: bytes, *, is_old: bool = False, waits: bool = False) -> Cycle:
         """The cycle of a head, after the checks that need no body. Raises ``Refused`` if the body will be too long, or the client has
         too many connections. ``waits``: the client sends the body only after ``100 Continue``."""
-        if (head.query or self.use is not Use.ORDINARY) and self.use is not Use.WATCH:
-            use = self.door.clients.use_after(head, self.peer, self.use, self.door.limits)
+        door, route = self.door, head.route
+        may_wait = head.parameters and not head.parameters.isdisjoint(WAITING)
+        if (may_wait or self.use is not Use.ORDINARY) and self.use is not Use.WATCH:
+            use = door.clients.use_after(head, self.peer, self.use, door.limits)
             if isinstance(use, str):
                 raise Refused("connections", 429, use).of(head.headers)
             self.use = use
-        door, route, cycle = self.door, head.route, Cycle(self, head, connection, is_old=is_old)
-        if head.parameters and not head.parameters.isdisjoint(WAITING) and (excess := long_queries.excess_bytes(head)):
+        cycle = Cycle(self, door, head, connection, is_old)
+        if may_wait and (excess := long_queries.excess_bytes(head)):
             if door.excess_bytes + excess > long_queries.MAX_BYTES:
                 raise Refused("blocked_bytes", 429, long_queries.TOO_LONG).of(head.headers)
             cycle.excess_bytes = excess
             self._count_excess(excess)
         limit = BodyLimit(door.limits.body_bytes) if route is None else None if route.streams_body else route.body_limit(door.limits)
-        self._body_limit, length = limit, int(head.headers.get("content-length", "0"))
-        if limit is not None and length > limit.max_bytes:
+        self._body_limit, cycle.streams_body = limit, limit is None
+        if limit is not None and "content-length" in head.headers and (length := int(head.headers["content-length"])) > limit.max_bytes:
             raise limit.refusal(length).of(head.headers)
         try:
             if door.rates.is_on and route is not None and (operation := route.operation(head.query)) is not None:
@@ -389,9 +391,18 @@ class HttpProtocol(asyncio.Protocol):
         if cycle.head.url and self.door.request_log.is_enabled():
             cycle.logged = started(cycle.head.method, cycle.head.url)
         if self._queue is NO_QUEUE:
+            if self._current is None and self._writable is None and not (self._has_ended or self.transport.is_closing()):
+                self._start(cycle)
+                return
             self._queue = deque()
         self._queue.append(cycle)
         self._advance()
+
+    def _start(self, cycle: Cycle) -> None:
+        self._current = cycle
+        if cycle.awaits_continue:
+            self.transport.write(CONTINUE)
+        cycle.start()
 
     def _advance(self) -> None:
         """Starts the next requests. This is a loop, not a recursion, because one chunk may hold thousands of requests."""
@@ -402,10 +413,7 @@ class HttpProtocol(asyncio.Protocol):
             while (
                 self._queue and self._current is None and self._writable is None and not self._has_ended and not self.transport.is_closing()
             ):
-                self._current = cycle = self._queue.popleft()
-                if cycle.awaits_continue:
-                    self.transport.write(CONTINUE)
-                cycle.start()
+                self._start(self._queue.popleft())
         finally:
             self._is_starting = False
         if not self._queue:
@@ -444,7 +452,7 @@ class HttpProtocol(asyncio.Protocol):
         done.release()
         if done.excess_bytes:
             self._count_excess(-done.excess_bytes)
-        self.door.answered["memo" if done.is_from_memo and done.is_read else done.way] += 1
+        self.door.answered["memo" if done.is_from_memo and done.way != "route" else done.way] += 1
         if done.logged is not None:
             self.door.request_log.add(done.logged, start, self._client, done.trace)
         if done.step is not None:

@@ -7,9 +7,11 @@ import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Final, Protocol
 
+from msgspec import Struct
+
 from rostra.common.tracing.traces import log_fields
 from rostra.errors import RostraError
-from rostra.gateway.http.answer import CHUNKED, CLOSES, UNTIL_CLOSED, Answer, StreamedAnswer, encode_head, error_answer, length_header
+from rostra.gateway.http.answer import CHUNKED, CLOSES, LENGTH, UNTIL_CLOSED, Answer, StreamedAnswer, encode_head, error_answer
 from rostra.gateway.http.compression import LARGE_BYTES, accepts_gzip, compressed, compressed_now, is_worth_it
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.request_log import without_secrets
@@ -26,7 +28,6 @@ LINE_BYTES: Final = 128
 class Connection(Protocol):
     """The part of a connection that its requests use. ``peer`` is the address of the client; empty for a unix socket."""
 
-    door: Door
     peer: str
     is_tls: bool
 
@@ -45,25 +46,21 @@ class ClientGone(Exception):
     """The connection ended while a handler read the body."""
 
 
-class Reply:
-    """The answer to the request with ``head``. ``connection`` is its ``Connection`` header."""
+class Reply(Struct, eq=False):
+    """The answer to the request with ``head``. ``connection`` is its ``Connection`` header. ``is_old``: the client speaks HTTP/1.0."""
 
-    __slots__ = ("_is_old", "_protocol", "_task", "connection", "door", "has_begun", "head", "is_gone", "is_stream", "trace")
-
-    def __init__(self, protocol: Connection, head: Head, connection: bytes, *, is_old: bool = False) -> None:
-        """``is_old``: the client speaks HTTP/1.0."""
-        self.door = protocol.door
-        self.head = head
-        self.connection = connection
-        self.has_begun = False
-        self.is_stream = False
-        """Whether the answer is being sent in parts, so that it may have no end."""
-        self.is_gone = False
-        self.trace = ""
-        """Of a followed request. Its ID is added to the answer last, because many requests share the bytes of one answer."""
-        self._protocol = protocol
-        self._is_old = is_old
-        self._task: asyncio.Task[None] | None = None
+    _protocol: Connection
+    door: Door
+    head: Head
+    connection: bytes
+    is_old: bool = False
+    has_begun: bool = False
+    is_stream: bool = False
+    """Whether the answer is being sent in parts, so that it may have no end."""
+    is_gone: bool = False
+    trace: str = ""
+    """Of a followed request. Its ID is added to the answer last, because many requests share the bytes of one answer."""
+    _task: asyncio.Task[None] | None = None
 
     def cancel(self) -> None:
         """The client is gone. A read is cancelled; a write that has begun runs to its end."""
@@ -109,7 +106,7 @@ class Reply:
                 return
             answer = compressed_now(answer)
         headers = (*answer.headers, *self.door.rules.headers)
-        start = encode_head(answer.status, headers, self.door.date.now(), length_header(len(answer.body)), self.connection)
+        start = encode_head(answer.status, headers, self.door.date.now(), LENGTH % len(answer.body), self.connection)
         if self.head.method == "HEAD":  # its answer has the length of the body, but not the body
             self.write(start)
         elif len(answer.body) < LARGE_BYTES:
@@ -135,9 +132,9 @@ class Reply:
         try:
             if self.is_gone:
                 return
-            if self._is_old:
+            if self.is_old:
                 self.connection = CLOSES
-            framing = UNTIL_CLOSED if self._is_old else CHUNKED
+            framing = UNTIL_CLOSED if self.is_old else CHUNKED
             start = encode_head(200, (*answer.headers, *self.door.rules.headers), self.door.date.now(), framing, self.connection)
             if self.trace:
                 start = start.replace(b"\r\n", ID_LINE % self.trace.partition(" ")[0].encode(), 1)
@@ -155,11 +152,11 @@ class Reply:
         try:
             async for chunk in answer.chunks:
                 if chunk:  # an empty chunk would end the body
-                    protocol.write(chunk if self._is_old else b"%x\r\n%b\r\n" % (len(chunk), chunk))
+                    protocol.write(chunk if self.is_old else b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     await protocol.drain()
         except RostraError as error:
             log.info("stream ended", extra={"error": str(error)})
             if answer.has_end:
                 raise
-        if not self._is_old:
+        if not self.is_old:
             protocol.write(b"0\r\n\r\n")

@@ -31,7 +31,7 @@ MAX_PREPARED: Final = MAX_RESULT_SETS
 """A full table of prepared reads is emptied."""
 MAX_PREPARED_BYTES: Final = 2048
 """The read of a request is not kept if its URL and its ``READ_HEADERS`` are longer."""
-READ_HEADERS: Final = ("accept-encoding", "x-consul-namespace", "x-consul-partition")
+READ_HEADERS: Final = frozenset({"accept-encoding", "x-consul-namespace", "x-consul-partition"})
 """All headers that ``Route.read`` may look at."""
 
 
@@ -99,10 +99,13 @@ class Router:
         rights, or see the same and the route permits it."""
         if head.route is None or head.route.read is None:
             return None
-        kind, rights = head.route.read_shared_by, request.rights
-        place = (head.url, (kind and rights.visible.get(kind)) or rights, *map(head.headers.get, READ_HEADERS))
+        kind, rights, headers = head.route.read_shared_by, request.rights, head.headers
+        varying = () if READ_HEADERS.isdisjoint(headers) else tuple(map(headers.get, READ_HEADERS))
+        place = (head.url, (kind and rights.visible.get(kind)) or rights, varying)
         read = self.prepared.get(place)
-        if read is None and (read := head.route.read(request)) is not None and _size(head) <= MAX_PREPARED_BYTES:
+        if read is None and (read := head.route.read(request)) is not None:
+            if len(head.url) + sum(map(len, filter(None, varying))) > MAX_PREPARED_BYTES:
+                return read
             if len(self.prepared) >= MAX_PREPARED:
                 self.prepared.clear()
             self.prepared[place] = read
@@ -111,9 +114,9 @@ class Router:
     async def answer(self, head: Head, request: Request, *, may_block: bool = True) -> Answer | StreamedAnswer:
         """The answer of the route to an admitted request. Raises ``RostraError``."""
         assert head.route is not None
-        if head.route.is_long(request.body):
+        if request.body and head.route.is_long(request.body):
             await begin_request()
-        read = self.prepare(head, request)
+        read = head.route.read and self.prepare(head, request)
         return await (self._reads.answer(read, may_block=may_block) if isinstance(read, Read) else head.route.handle(request))
 
     async def answer_without_route(self, head: Head) -> Answer | StreamedAnswer | None:
@@ -141,10 +144,6 @@ class Router:
         if head.route is None or self._rules.is_blocked(path):
             return None
         return await self._guard.act_for(head.route, head.request(b"", ""), partial(self.answer, head))
-
-
-def _size(head: Head) -> int:
-    return len(head.url) + sum(len(head.headers.get(name, "")) for name in READ_HEADERS)
 
 
 def is_redirected(raw_path: bytes) -> bool:

@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
+from msgspec import Struct
+
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.http.answer import KEEPS
@@ -18,20 +20,17 @@ from rostra.views.callers import EVERYBODY, Rights
 from rostra.views.reader import Reading
 
 
-class ViewRead:
-    """``read`` was prepared for ``rights``. If these change, or the read is slow, ``answer_in_task`` takes the request over."""
+class ViewRead(Struct, eq=False):
+    """``_read`` was prepared for ``_rights``. If these change, or the read is slow, ``_answer_in_task`` takes the request over."""
 
-    __slots__ = ("_answer_in_task", "_forget", "_loading", "_may_block", "_parked", "_read", "_reply", "_rights")
-
-    def __init__(self, reply: Reply, read: Read, rights: Rights, answer_in_task: Callable[..., None]) -> None:
-        self._reply = reply
-        self._read = read
-        self._rights = rights
-        self._answer_in_task = answer_in_task
-        self._forget: Callable[[], None] | None = None
-        self._parked: Parked | None = None
-        self._loading: asyncio.Task[None] | None = None
-        self._may_block = read.options.index > 0
+    _reply: Reply
+    _read: Read
+    _rights: Rights
+    _answer_in_task: Callable[..., None]
+    _may_block: bool
+    _forget: Callable[[], None] | None = None
+    _parked: Parked | None = None
+    _loading: asyncio.Task[None] | None = None
 
     def start(self) -> None:
         read, door = self._read, self._reply.door
@@ -42,7 +41,7 @@ class ViewRead:
         elif read.consistency is not Consistency.STALE:
             door.batches[read.consistency].join(self)
         elif self.shared_read is not None and (encoded := door.cached_response(read)):
-            self.write(encoded)
+            self._reply.write(encoded)
         else:
             self.answer_from_views(None)
 

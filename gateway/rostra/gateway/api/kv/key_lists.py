@@ -17,12 +17,12 @@ from rostra.gateway.api.kv.key_requests import key_of, separator_of
 from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer
 from rostra.gateway.http.encoding import indent_json, join_list
 from rostra.gateway.http.request import Parameters, Request, parse_index
-from rostra.gateway.reads.key_values import key_json, list_answer, list_body, names_json
+from rostra.gateway.reads.key_values import keys_json, list_answer, list_body, names_json
 from rostra.gateway.reads.reads import contact_headers
 
 PIECE_BYTES: Final = 64 * 1024
 PIECE_ITEMS: Final = 1024
-"""A piece, which is sent in one call, ends at the first of both limits."""
+"""A piece, which is sent in one call, ends with the part that reaches one of these limits."""
 MAX_PAGE: Final = 2**32 - 1
 
 
@@ -61,7 +61,7 @@ def _limit(parameters: Parameters) -> int:
 async def _pieces(
     parts: AsyncGenerator[Sequence[KeyValue], None], time_slice: TimeSlice, *, names_only: bool
 ) -> AsyncGenerator[list[bytes], None]:
-    """The encoded items in pieces. The names of a part are one item, with commas between them."""
+    """The encoded items in pieces. The names or records of a part are one item, with commas between them."""
     piece: list[bytes] = []
     size, count, is_first = 0, 0, True
     try:
@@ -69,13 +69,12 @@ async def _pieces(
             if not is_first and time_slice.is_over():
                 await time_slice.next()
             is_first = False
-            for item in (names_json(part)[1:-1],) if names_only and part else map(key_json, part):
-                piece.append(item)
-                size += len(item)
-                count += len(part) if names_only else 1
-                if size >= PIECE_BYTES or count >= PIECE_ITEMS:
-                    yield piece
-                    piece, size, count = [], 0, 0
+            if part:
+                piece.append((names_json if names_only else keys_json)(part)[1:-1])
+                size, count = size + len(piece[-1]), count + len(part)
+            if size >= PIECE_BYTES or count >= PIECE_ITEMS:
+                yield piece
+                piece, size, count = [], 0, 0
         if piece:
             yield piece
     finally:
