@@ -127,7 +127,7 @@ class Door:
             return
         self._connections.discard(connection)
         self._awaited.discard(connection)
-        if not self._awaited:
+        if self.is_closing and not self._awaited:
             self._all_gone.set()
         self.clients.remove(connection.peer, connection.use)
 

@@ -53,7 +53,7 @@ class Subject:
         return CommandEndpoint(read, answer, self._backends.writer, self._backends.datacenters, self._settings.datacenter)
 
     def _json(self, request: Request, value: object, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
-        return self._encoded(request, encode_json(value), headers, status=status)
+        return render_encoded(request, encode_json(value), self._settings, status=status, headers=headers)
 
     def _encoded(self, request: Request, body: bytes, headers: Sequence[Header] = (), *, status: int = 200) -> Answer:
         """An answer with a body that is JSON on one line already."""
