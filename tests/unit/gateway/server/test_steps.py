@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import sys
 from collections.abc import AsyncIterator
+from types import FrameType
 
 import pytest
 
 from rostra.common.access.caller import unrestricted
 from rostra.common.backup.records import Restored
+from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.topics import TopicKind
 from rostra.common.rpc.caller import TOKEN
 from rostra.gateway.server.cycle import STREAM_BUFFER_BYTES
@@ -142,3 +145,24 @@ async def test_tokens_that_see_the_same_share_a_prepared_read_unless_it_checks_a
     assert [topic.visible_set for topic in prepared(b"/v1/health/service/web", "b").topics] == ["b"]
     for url in (b"/v1/kv/a?index=1", b"/v1/session/list"):
         assert prepared(url, "a") is not prepared(url, "a")
+
+
+@pytest.mark.parametrize(("target", "most"), [("/v1/kv/a/%d", 70), ("/v1/kv/a/?recurse&n=%d", 70), ("/v1/status/leader?n=%d", 58)])
+async def test_the_common_path_stays_short(world: World, target: str, most: int) -> None:
+    """Counts the gateway's function calls for a request with a new target. The keys of a list add none."""
+    for number in range(20):
+        world.hub.apply(KeyOperation(KeyVerb.SET, b"a/%d" % number, b"value"))
+    connection, counts = await world.connect(), []
+
+    def count(frame: FrameType, event: str, _: object) -> None:
+        counts[-1] += event == "call" and frame.f_globals.get("__name__", "").startswith("rostra.gateway.")
+
+    for number in range(10):
+        counts.append(0)
+        sys.setprofile(count)
+        try:
+            connection.send("GET", target % number)
+            assert (await connection.receive()).status == 200
+        finally:
+            sys.setprofile(None)
+    assert min(counts) <= most
