@@ -128,7 +128,7 @@ class Cycle(Reply):
             door.key_gets.join(self, read, request)
         elif read is not None:
             self.way = "view"
-            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task, read.options.index > 0)
+            self._view_read = ViewRead(self, read, request.rights, self.answer_in_task, _may_block=read.options.index > 0)
             self._view_read.start()
         return read is not None
 

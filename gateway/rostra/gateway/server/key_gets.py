@@ -76,9 +76,8 @@ class KeyGets:
 
     def join(self, cycle: Asker, get: KeyGet, request: Request) -> None:
         """Adds an admitted request. Raises ``PermissionDenied`` if its token may not read the key."""
-        caller, is_alone = request.rights.caller, False
-        if request.rights is not EVERYBODY or request.secret:
-            is_alone = not is_secret(request.secret)
+        caller, is_alone = request.rights.caller, not is_secret(request.secret)
+        if request.rights is not EVERYBODY:
             if isinstance(get.key, bytes):
                 caller.require(Resource.KEY, Level.READ, rule_name(get.key))
             elif not caller.permissions[Resource.KEY].allows_all(rule_prefix(get.key.prefix), Level.READ):

@@ -62,6 +62,10 @@ class Reply(Struct, eq=False):
     """Of a followed request. Its ID is added to the answer last, because many requests share the bytes of one answer."""
     _task: asyncio.Task[None] | None = None
 
+    def __repr__(self) -> str:
+        """Without the fields: the event loop logs it if a callback fails, and a request may have a token."""
+        return f"<{self.head.method} request>"
+
     def cancel(self) -> None:
         """The client is gone. A read is cancelled; a write that has begun runs to its end."""
         self.is_gone = True

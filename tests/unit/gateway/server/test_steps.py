@@ -147,6 +147,15 @@ async def test_tokens_that_see_the_same_share_a_prepared_read_unless_it_checks_a
         assert prepared(url, "a") is not prepared(url, "a")
 
 
+async def test_a_request_in_the_log_of_a_failed_callback_has_no_token(world: World) -> None:
+    index = (await world.get("/v1/catalog/nodes")).index
+    connection = await world.connect()
+    connection.send("GET", f"/v1/catalog/nodes?index={index}&token=hush", headers={"X-Consul-Token": "hush"})
+    await until(lambda: world.blocked == 1)
+    (cycle,) = (each._current for each in world.role.door._connections if each._current is not None)
+    assert "hush" not in repr((cycle.start, cycle._view_read.start))
+
+
 @pytest.mark.parametrize(("target", "most"), [("/v1/kv/a/%d", 70), ("/v1/kv/a/?recurse&n=%d", 70), ("/v1/status/leader?n=%d", 58)])
 async def test_the_common_path_stays_short(world: World, target: str, most: int) -> None:
     """Counts the gateway's function calls for a request with a new target. The keys of a list add none."""
