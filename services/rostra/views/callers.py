@@ -9,7 +9,10 @@ import enum
 import time
 from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from functools import partial
+from operator import attrgetter
 from typing import Final, Protocol, TypeVar
+
+from msgspec.structs import replace
 
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller, JointCaller, ReportingCaller, unrestricted
 from rostra.common.access.grants import Grants
@@ -116,6 +119,7 @@ class Tokens(Protocol):
     """What this module needs of ``TokenWatch``."""
 
     on_change: Callable[[str], None]
+    on_removal: Callable[[str], None]
     touch: Callable[[str], None]
 
     @property
@@ -147,10 +151,11 @@ class Callers:
         """Grows whenever rights begin or end."""
         self._tokens = tokens
         tokens.on_change = self._forget
+        tokens.on_removal = self._forget_grants
         self._down_policy = down_policy
         self._report = report
         self._clock_ns = clock_ns
-        self._grants = {denies: Grants(datacenter, Level.DENY if denies else Level.WRITE, report) for denies in (True, False)}
+        self._grants = {level: Grants(datacenter, level, report, attrgetter("secret_id")) for level in (Level.DENY, Level.WRITE)}
         self._known: dict[str, Rights] = {}
         self._expiries: dict[str, asyncio.TimerHandle] = {}
         self._groups: dict[tuple[str, ...], dict[str, None]] = {}
@@ -281,10 +286,11 @@ class Callers:
 
     async def _keep(self, secret: str, grants: TokenGrants) -> None:
         """Notes the rights of a token, until they change or it expires."""
-        parser = self._grants[grants.denies_by_default]
-        permissions = parser.permissions(grants.token, grants.policies, grants.roles)
+        parser = self._grants[Level.DENY if grants.denies_by_default else Level.WRITE]
+        token = replace(grants.token, secret_id=secret)
+        permissions = parser.permissions(token, grants.policies, grants.roles)
         if permissions is None:
-            await parser.prepare(grants.token, grants.policies, grants.roles, asyncio.to_thread)
+            await parser.prepare(token, grants.policies, grants.roles, asyncio.to_thread)
             return  # they may have changed meanwhile
         accessor_id = grants.token.accessor_id
         caller = ReportingCaller(accessor_id, permissions, self._report) if grants.report_only else Caller(accessor_id, permissions)
@@ -310,6 +316,10 @@ class Callers:
         """Ends the rights of a token. They are looked up again when the token is used again."""
         if secret in self._known:
             self._remove(secret).end()
+
+    def _forget_grants(self, secret: str) -> None:
+        for grants in self._grants.values():
+            grants.forget_token(secret)
 
     def _remove(self, secret: str) -> Rights:
         rights = self._known.pop(secret)

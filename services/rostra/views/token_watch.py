@@ -129,6 +129,8 @@ class TokenWatch:
         """Notes the use of a token that is known."""
         self.on_change: Callable[[str], None] = lambda secret: None
         """Called when what ``look_up`` returned for a secret has changed, or is no longer watched."""
+        self.on_removal: Callable[[str], None] = lambda secret: None
+        """Called when a secret is no longer watched."""
 
     def __len__(self) -> int:
         return len(self._tokens)
@@ -338,6 +340,7 @@ class TokenWatch:
         self._bytes -= TOKEN_BYTES + len(token.secret)
         self._unwatch(token)
         self._set(token, TokenState(0))
+        self.on_removal(token.secret)
 
     def _make_room(self) -> None:
         """Tokens that are being looked up take no place of others, so that a flood of unknown ones displaces none."""

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_TOKEN, Policy, Token, TokenGrants
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.history import History
@@ -14,6 +15,7 @@ from rostra.common.model.proto_access import shared_grants
 from rostra.common.role_clients.token_messages import TokenState, TokenStates
 from rostra.errors import Busy, NoLeader, RostraError
 from rostra.views import token_watch
+from rostra.views.callers import Callers, DownPolicy
 from rostra.views.token_watch import TokenWatch
 from tests.support.virtual_time import in_virtual_time
 
@@ -195,3 +197,17 @@ async def test_a_look_up_waits_the_hold_time_unless_a_server_is_long_missing(has
             await asyncio.wait([task], timeout=2)
             assert isinstance(task.exception(), NoLeader)
             assert (len(server.watch), server.listen()) == (0, [])
+
+
+async def test_the_permissions_of_a_deleted_token_are_freed_but_its_rules_outlast_a_change() -> None:
+    server = Server()
+    callers = Callers(server.watch, "dc1", DownPolicy.KEEP)
+    parsed = callers._grants[Level.DENY]
+    task = asyncio.create_task(callers.rights("web"))
+    await settle()
+    await server.say("web", 'key "a" { policy = "read" }')
+    assert task.result().caller.allows(Resource.KEY, Level.READ, "a")
+    await server.say("web", 'key "a" { policy = "read" }', 11, accessor_id="another")
+    assert (len(parsed.tokens), len(parsed.policies)) == (1, 1)
+    await server.say("web", None, 12)
+    assert (len(parsed.tokens), len(parsed.policies)) == (0, 0)

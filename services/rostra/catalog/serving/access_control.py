@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Hashable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.serving.access_reads import ResolvedToken, expanded, linked_ids, resolve, resolve_digest
+from rostra.catalog.store.access_tables import changed_key
 from rostra.catalog.store.visibility import CATALOG, KEYS, SESSIONS, visible_set
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller, ReportingCaller, unrestricted
 from rostra.common.access.grants import Grants
@@ -88,7 +89,7 @@ class AccessControl:
         self._catch_up = catch_up
         self._reports = settings is not None and settings.report_only
         self._denies_by_default = settings is not None and settings.denies_by_default
-        self._grants = Grants(datacenter, Level.DENY if self._denies_by_default else Level.WRITE, log.warning)
+        self._grants = Grants(datacenter, Level.DENY if self._denies_by_default else Level.WRITE, log.warning, changed_key)
         self.clock_ns = clock_ns
         self._callers: dict[str, tuple[Caller, int]] = {}
         """The caller and the expiration time of each token that was used since the last change."""
@@ -186,6 +187,15 @@ class AccessControl:
         resolved = resolve_digest(self._state().store.access, secret_digest, self.clock_ns())
         if resolved is not None and self._caller_of(resolved) is None:
             await self._grants.prepare(resolved.token, resolved.policies, resolved.roles, asyncio.to_thread)
+
+    def forget_deleted(self, keys: Collection[str] | None) -> None:
+        """Drops the permissions of deleted tokens and policies. ``keys`` are those of ``ACCESS_TOPIC`` that changed; None: everything."""
+        tables = self._state().store.access
+        for key in [*self._grants.tokens, *self._grants.policies] if keys is None else keys:
+            if key in self._grants.tokens and tables.tokens.find(bytes.fromhex(key)) is None:
+                self._grants.forget_token(key)
+            elif key in self._grants.policies and tables.policies.get(key.lower()) is None:
+                self._grants.forget_policy(key)
 
     def is_secret(self, text: str) -> bool:
         """Whether a token has this secret."""

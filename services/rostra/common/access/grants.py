@@ -8,7 +8,11 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, Final, Generic, NamedTuple, TypeVar
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+from weakref import WeakValueDictionary
+
+from msgspec import Struct
 
 from rostra.common.access.identities import node_identity, service_identity, templated_policy
 from rostra.common.access.levels import Level
@@ -18,15 +22,12 @@ from rostra.common.model.access import NodeIdentity, Role, ServiceIdentity, Temp
 from rostra.common.model.access import Policy as StoredPolicy
 from rostra.errors import BadRequest
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 MAX_TEXT: Final = 4096
 """Most characters of policies that are read at once: 5 ms."""
 MAX_MERGED: Final = 1000
 """Most rules that are merged at once: 3 ms."""
 _KEPT_MAX: Final = 200_000
-"""Most rules in each cache. One takes about 150 bytes."""
+"""Most rules of all kept permissions. The least recently used go first."""
 _OVERHEAD: Final = 16
 """The size of an entry without rules, in rules."""
 
@@ -40,43 +41,78 @@ class _Links(NamedTuple):
     templated: frozenset[TemplatedPolicy]
 
 
+class _Read(Struct, frozen=True, weakref=True):
+    policy: StoredPolicy
+    rules: Sequence[Rule]
+
+
 class _Made(NamedTuple):
+    """``users`` has the keys of the tokens that were last seen with these permissions."""
+
     permissions: Permissions
-    rules: dict[StoredPolicy, Sequence[Rule]]
+    read: list[_Read]
     problem: str
+    users: set[str]
+
+    @property
+    def size(self) -> int:
+        return _OVERHEAD + _count(self.read)
 
 
 class Grants:
     """The permissions of tokens in one datacenter. ``default`` is the default policy: ``Level.DENY``, or ``Level.WRITE`` for "allow".
-    ``report`` gets a line for each token without rights because of its policies."""
+    ``report`` gets a line for each token without rights because of its policies. ``key_of`` names a token for ``forget_token``.
 
-    def __init__(self, datacenter: str, default: Level, report: Callable[[str], None] = lambda line: None) -> None:
+    Permissions are kept while a token has them, and the rules of a policy while such permissions need them."""
+
+    def __init__(
+        self,
+        datacenter: str,
+        default: Level,
+        report: Callable[[str], None] = lambda line: None,
+        key_of: Callable[[Token], str] = attrgetter("accessor_id"),
+    ) -> None:
         self._datacenter = datacenter
         self._default = default
         self._report = report
-        self._rules: _Recent[StoredPolicy, Sequence[Rule]] = _Recent()
-        self._permissions: _Recent[_Links, Permissions] = _Recent()
+        self._key_of = key_of
+        self.tokens: dict[str, _Links] = {}
+        """The tokens whose permissions are kept, by key."""
+        self.policies: WeakValueDictionary[str, _Read] = WeakValueDictionary()
+        """The policies whose rules are kept, by ID."""
+        self._made: OrderedDict[_Links, _Made] = OrderedDict()
+        self._size = 0
 
     def permissions(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> Permissions | None:
         """What the token may do. ``policies`` are those of the token and of its roles. Returns None if this would take more than a few
         milliseconds: await ``prepare`` then."""
         links = self._links(token, policies, roles)
-        found = self._permissions.get(links)
-        if found is not None:
-            return found
-        known = self._known(links)
-        unread = sum(len(policy.rules) for policy in links.policies if policy not in known)
-        if unread > MAX_TEXT or sum(map(len, known.values())) > MAX_MERGED:
-            return None
-        return self._keep(token, links, self._make(links, known))
+        if (made := self._made.get(links)) is None:
+            known = self._known(links)
+            unread = sum(len(policy.rules) for policy in links.policies if policy.id not in known)
+            if unread > MAX_TEXT or _count(known.values()) > MAX_MERGED:
+                return None
+            made = self._make(links, known)
+        return self._keep(token, links, made)
 
     async def prepare(
         self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role], in_thread: Callable[..., Awaitable[Any]]
     ) -> Permissions:
         """Returns the permissions in any case. ``in_thread`` is ``asyncio.to_thread``."""
         links = self._links(token, policies, roles)
-        made: _Made = await in_thread(self._make, links, self._known(links))
-        return self._keep(token, links, made)
+        return self._keep(token, links, await in_thread(self._make, links, self._known(links)))
+
+    def forget_token(self, key: str) -> None:
+        """Drops what is kept only for this token."""
+        if (links := self.tokens.pop(key, None)) is not None:
+            self._made[links].users.remove(key)
+            if not self._made[links].users:
+                self._drop(links)
+
+    def forget_policy(self, policy_id: str) -> None:
+        """Drops all that was made of this policy."""
+        for links in [each for each in self._made for policy in each.policies if policy.id == policy_id]:
+            self._drop(links)
 
     def _links(self, token: Token, policies: Iterable[StoredPolicy], roles: Sequence[Role]) -> _Links:
         holders: Sequence[Token | Role] = (token, *roles)
@@ -88,61 +124,55 @@ class Grants:
             frozenset(policy for holder in holders for policy in holder.templated_policies),
         )
 
-    def _known(self, links: _Links) -> dict[StoredPolicy, Sequence[Rule]]:
-        return {policy: rules for policy in links.policies if (rules := self._rules.get(policy)) is not None}
+    def _known(self, links: _Links) -> dict[str, _Read]:
+        return {policy.id: read for policy in links.policies if (read := self.policies.get(policy.id)) and read.policy == policy}
 
-    def _make(self, links: _Links, known: dict[StoredPolicy, Sequence[Rule]]) -> _Made:
+    def _make(self, links: _Links, known: dict[str, _Read]) -> _Made:
         """Reads what is not known yet, and merges it. Runs in any thread, so it changes nothing."""
-        rules: dict[StoredPolicy, Sequence[Rule]] = {}
+        read: list[_Read] = []
         try:
             for policy in links.policies:
-                rules[policy] = known[policy] if policy in known else _read(policy)
-                if sum(map(len, rules.values())) > MAX_RULES:
+                read.append(known.get(policy.id) or _read(policy))
+                if _count(read) > MAX_RULES:
                     break  # Permissions refuses them, so the others need not be read
-            merged = [Policy(policy.name, read) for policy, read in rules.items()]
+            merged = [Policy(each.policy.name, each.rules) for each in read]
             merged += [service_identity(identity.service, identity.datacenters) for identity in links.services]
             merged += [node_identity(identity.node, identity.datacenter) for identity in links.nodes]
             merged += [templated_policy(policy.template, policy.name, policy.datacenters) for policy in links.templated]
-            return _Made(Permissions(merged, datacenter=self._datacenter, default=self._default), rules, "")
+            return _Made(Permissions(merged, datacenter=self._datacenter, default=self._default), read, "", set())
         except BadRequest as refused:
-            return _Made(Permissions((), datacenter=self._datacenter, default=Level.DENY), rules, str(refused))
+            return _Made(Permissions((), datacenter=self._datacenter, default=Level.DENY), read, str(refused), set())
 
     def _keep(self, token: Token, links: _Links, made: _Made) -> Permissions:
-        for policy, rules in made.rules.items():
-            self._rules.set(policy, rules, len(rules))
-        self._permissions.set(links, made.permissions, sum(map(len, made.rules.values())))
-        if made.problem:
-            self._report(f"token {token.accessor_id} has no rights: {made.problem}")
+        if links not in self._made:
+            self._made[links] = made
+            self._size += made.size
+            self.policies.update((each.policy.id, each) for each in made.read)
+            if made.problem:
+                self._report(f"token {token.accessor_id} has no rights: {made.problem}")
+        self._made.move_to_end(links)
+        made, key = self._made[links], self._key_of(token)
+        if key not in made.users:
+            self.forget_token(key)
+            made.users.add(key)
+            self.tokens[key] = links
+        while self._size > _KEPT_MAX:
+            self._drop(next(iter(self._made)))
         return made.permissions
 
+    def _drop(self, links: _Links) -> None:
+        made = self._made.pop(links)
+        self._size -= made.size
+        for key in made.users:
+            del self.tokens[key]
 
-def _read(policy: StoredPolicy) -> Sequence[Rule]:
+
+def _read(policy: StoredPolicy) -> _Read:
     try:
-        return read_rules(policy.rules).rules
+        return _Read(policy, read_rules(policy.rules).rules)
     except BadRequest as refused:
         raise BadRequest(f"policy {policy.name}: {refused}", field="Rules") from None
 
 
-class _Recent(Generic[K, V]):
-    """The values used last, as long as their rules are not too many together."""
-
-    def __init__(self) -> None:
-        self._entries: OrderedDict[K, tuple[V, int]] = OrderedDict()
-        self._size = 0
-
-    def get(self, key: K) -> V | None:
-        entry = self._entries.get(key)
-        if entry is None:
-            return None
-        self._entries.move_to_end(key)
-        return entry[0]
-
-    def set(self, key: K, value: V, rules: int) -> None:
-        if (old := self._entries.pop(key, None)) is not None:
-            self._size -= old[1]
-        size = rules + _OVERHEAD
-        self._entries[key] = (value, size)
-        self._size += size
-        while self._size > _KEPT_MAX:
-            _, (_, oldest) = self._entries.popitem(last=False)
-            self._size -= oldest
+def _count(read: Iterable[_Read]) -> int:
+    return sum(len(each.rules) for each in read)

@@ -12,7 +12,7 @@ from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import command_pb2, common_pb2
 
 AUTHOR_LEVEL: Final = 3
-KEPT: Final = 4096
+KEPT: Final = 256
 """Authors that are kept ready, because the same few write again and again."""
 
 

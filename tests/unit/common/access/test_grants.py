@@ -72,3 +72,27 @@ def test_a_token_with_too_many_rules_has_no_rights():
         assert "at most 16384 rules" in lines[0]
 
     asyncio.run(scenario())
+
+
+def test_permissions_and_rules_are_kept_while_a_token_has_them():
+    grants = Grants("dc1", Level.DENY)
+    shared = grants.permissions(Token("t"), [READER], [])
+    grants.permissions(Token("u"), [READER], [])
+    grants.permissions(Token("v"), [READER, WRITER], [])
+    for key in ("t", "v", "never seen"):
+        grants.forget_token(key)
+    assert set(grants.policies) == {READER.id}
+    assert grants.permissions(Token("u"), [READER], []) is shared
+    grants.permissions(Token("u"), [WRITER], [])
+    assert set(grants.policies) == {WRITER.id}, "the token has other links now"
+    grants.forget_policy(WRITER.id)
+    assert not grants.policies
+    assert not grants.tokens
+
+
+def test_the_least_recently_used_permissions_make_room(monkeypatch):
+    monkeypatch.setattr("rostra.common.access.grants._KEPT_MAX", 60)
+    grants = Grants("dc1", Level.DENY)
+    for number in (1, 2, 1, 3):
+        grants.permissions(Token(f"t{number}"), [long_policy(number, rules=10)], [])
+    assert (set(grants.tokens), set(grants.policies)) == ({"t1", "t3"}, {"long1", "long3"})
