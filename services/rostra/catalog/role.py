@@ -443,6 +443,7 @@ class CatalogRole:
     def _access_changed(self, index: int, keys: Collection[str] | None) -> None:
         self._parts.token_watches.changed(keys)
         self._parts.tokens.changed(index, keys)
+        self.access.forget_deleted(keys)
         if self.agreement is not None:
             self.agreement.decide()
 

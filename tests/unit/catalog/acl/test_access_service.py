@@ -23,6 +23,7 @@ from rostra.common.model.access import (
     Role,
     ServiceIdentity,
     Token,
+    digest,
 )
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.catalog import ReadOptions
@@ -242,3 +243,16 @@ async def test_a_list_that_is_larger_than_a_message_comes_in_order_of_creation(w
         tokens.set(accessor_id, Token(accessor_id, f"secret {number}", "made by a login " * 16, create_index=1000 + number))
     found = (await access.list(AccessKind.TOKEN)).value
     assert [each.create_index for each in found][1:] == list(range(1000, 21_000))
+
+
+@pytest.mark.parametrize("kind", [AccessKind.TOKEN, AccessKind.POLICY])
+async def test_the_permissions_of_a_deleted_token_or_policy_are_freed(world: World, access: AccessClient, kind: AccessKind) -> None:
+    grants = world.role.access._grants
+    policy, _ = await access.set(Policy("", "p1", rules='key "a" { policy = "read" }'), create=True)
+    made = await token(access, Token("", policies=(Link(policy.id),)))
+    await world.role.access.caller(made.secret_id)
+    world.role.access.forget_deleted(None)
+    assert policy.id in grants.policies
+    await access.delete(kind, made.accessor_id if kind is AccessKind.TOKEN else policy.id)
+    await world.until(lambda: policy.id not in grants.policies)
+    assert digest(made.secret_id).hex() not in grants.tokens
