@@ -14,7 +14,7 @@ from rostra.common.model.topics import NODES, SERVICES, Entry, Topic, TopicKind,
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import NoLeader, NotReady, Resync
 from rostra.views.barriers import Barrier
-from rostra.views.subscriptions.kept import MAX_AGE_S, MAX_MISSING
+from rostra.views.subscriptions.kept import MANY, MAX_AGE_S, MAX_MISSING, UNREAD_S
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
 
@@ -226,13 +226,23 @@ def test_an_idle_topic_is_let_go_also_a_list(subscriptions: Subscriptions) -> No
     assert len(subscriptions) == 0
 
 
-def answer(subscriptions: Subscriptions, topic: Topic, *keys: str) -> bool:
+def answer(subscriptions: Subscriptions, topic: Topic, *keys: str, now: float = 0.0) -> bool:
     """Asks, and lets the server answer. Returns whether it was a question."""
-    subscriptions.ask(topic, 0.0)
+    subscriptions.ask(topic, now)
     request = sent(subscriptions)[-1]
     assert isinstance(request, Subscribe)
     subscriptions.snapshot(SnapshotPart(request.subscription, 10, tuple(entry(key, 10) for key in keys), once=request.once))
     return request.once
+
+
+@pytest.mark.parametrize(("pause_s", "left"), [(UNREAD_S / 1500, 1500), (UNREAD_S, MANY)])
+def test_of_ever_new_names_only_the_recent_ones_or_the_last_are_kept(subscriptions: Subscriptions, pause_s: float, left: int) -> None:
+    subscriptions.open(CLUSTER)
+    topics = [Topic(TopicKind.SERVICE, f"s{number}") for number in range(2000)]
+    for number, topic in enumerate(topics):
+        answer(subscriptions, topic, "a", now=number * pause_s)
+    kept = [topic for topic in topics if subscriptions.kept(topic) is not None]
+    assert kept in (topics[-left:], topics[-left - 1 :])
 
 
 def test_kept_answers_are_bounded_in_bytes_and_random_names_displace_none(line: Line) -> None:
