@@ -30,6 +30,8 @@ from rostra.views.reader import Reader
 _RETRY_S: Final = 0.5
 _LONGEST_RETRY_S: Final = 15.0
 """While the servers refuse the token, the pause grows by a tenth each time, up to this. Questions try the token at once."""
+_UNUSED_S: Final = 300.0
+"""A cached answer that is not used for this time, or at most twice as long, is dropped."""
 
 _log = logging.getLogger("rostra.dns")
 
@@ -101,6 +103,7 @@ class DnsRole:
                 )
             try:
                 await self._catch_up()
+                await self._forget_unused()
             finally:
                 await self._driver.hand_over()
                 self._responder.tasks = None
@@ -148,7 +151,12 @@ class DnsRole:
             pause_s = min(1.1 * pause_s, _LONGEST_RETRY_S) if is_refused else _RETRY_S
             await asyncio.sleep(pause_s * self._source.uniform(0.5, 1.0))
         self._driver.serve()
-        await asyncio.get_running_loop().create_future()
+
+    async def _forget_unused(self) -> None:
+        while True:
+            await asyncio.sleep(_UNUSED_S)
+            for responder in (self._responder, *(other for _, other in self._responders.values())):
+                responder.core.forget_unused()
 
     async def _read_servers(self, *, is_background: bool) -> bool:
         before = IS_BACKGROUND.set(is_background)

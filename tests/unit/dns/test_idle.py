@@ -6,9 +6,12 @@ import asyncio
 import random
 from collections.abc import Sequence
 
+import dns.message
+
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Topic
 from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import Transport
 from rostra.dns.role import DnsRole
 from rostra.errors import PermissionDenied
 from rostra.views.activity import IS_BACKGROUND
@@ -55,6 +58,24 @@ async def test_a_refused_token_is_tried_rarely_and_in_the_background_and_readine
     await asyncio.sleep(60)
     assert role.ready
     assert catalog.uses == []
+    task.cancel()
+    await asyncio.wait([task])
+    await role.stop()
+
+
+@in_virtual_time
+async def test_cached_answers_that_nobody_asks_for_are_dropped() -> None:
+    catalog = Catalog()
+    role = DnsRole(catalog, DnsSettings(addresses=()))
+    await role.start()
+    task = asyncio.create_task(role.run())
+    core = role._responder.core
+    popular, *others = (dns.message.make_query(f"s{number}.service.consul", "A").to_wire() for number in range(31))
+    for message in others:
+        for each in (popular, message):
+            core.respond(each, Transport.UDP, catalog.look)
+        await asyncio.sleep(61)
+    assert [core._cache.get(message[2:]) is not None for message in (popular, *others[:20], *others[-5:])] == [1] + [0] * 20 + [1] * 5
     task.cancel()
     await asyncio.wait([task])
     await role.stop()

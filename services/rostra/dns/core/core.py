@@ -120,7 +120,10 @@ class _AnswerCache:
         self._size += finished.size - (held.size if held else 0)
         self._young[key] = finished
         if self._size > self._half:
-            self._old, self._young, self._size = self._young, {}, 0
+            self.turn()
+
+    def turn(self) -> None:
+        self._old, self._young, self._size = self._young, {}, 0
 
 
 class Core:
@@ -197,6 +200,10 @@ class Core:
             compose = (reordering or partial(self._compose, request, answer, transport, recursion)) if has_orders else None
             self._cache.put(key, _CachedAnswer(tuple(views.dependencies), response[2:], compose, epoch))
         return response
+
+    def forget_unused(self) -> None:
+        """Drops the cached answers that were not used since the last call."""
+        self._cache.turn()
 
     def fail(self, message: bytes, transport: Transport, error: ExtendedError, *, recursion: bool = False) -> bytes | None:
         """Returns SERVFAIL with the reason ``error``; None if no response is due."""
