@@ -19,12 +19,16 @@ For Python programs (docs/reference/python.md says what is public):
 ``testing``     a pytest plugin: agents, clusters and faults for tests
 
 ``extend_path`` finds the packages of the other source roots, ``gateway`` and ``proto``, which have no such file. In an installed rostra,
-all packages are in one folder.
+all packages are in one folder, and no command pays for its import.
 """
 
-from pkgutil import extend_path
+import os
 
 from rostra.version import VERSION
 
-__path__ = extend_path(__path__, __name__)
 __version__ = VERSION
+
+if not os.path.isdir(os.path.join(__path__[0], "v1")):
+    from pkgutil import extend_path
+
+    __path__ = extend_path(__path__, __name__)

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import re
-from typing import Final
 
-HIDDEN: Final = "<hidden>"
-SECRET_NAME: Final = re.compile(r"(?i)token|secret|passw|encrypt|private_key|header|body|args")
+HIDDEN = "<hidden>"
+SECRET_NAME = re.compile(r"(?i)token|secret|passw|encrypt|private_key|header|body|args")
 """Finds the names of settings below which a secret may be."""
 
-_URL: Final = re.compile(r"(?<=://)[^\s\"]+")
-_AUTHORITY: Final = re.compile(r"([^/?#]*@)?(\[[^\]/@]*\]|[^:/?#@]*)(:[0-9]*)?(?=[/?#]|\Z)")
-_VALUE: Final = re.compile(r"(^[^=&]*=|&[^=&]*=)[^&]+")
+_URL = re.compile(r"(?<=://)[^\s\"]+")
+_AUTHORITY = re.compile(r"([^/?#]*@)?(\[[^\]/@]*\]|[^:/?#@]*)(:[0-9]*)?(?=[/?#]|\Z)")
+_VALUE = re.compile(r"(^[^=&]*=|&[^=&]*=)[^&]+")
 
 
 def shown_url(url: str, mask: str = HIDDEN) -> str:

@@ -1,13 +1,11 @@
 """The version. ``pyproject.toml``, ``rostra version``, the gossip tag ``build`` and the banner all read it here."""
 
-from typing import Final
+VERSION = "0.4.0"
 
-VERSION: Final = "0.4.0"
-
-COMMAND_LEVEL: Final = 4
+COMMAND_LEVEL = 4
 """The newest level of commands in the replicated log that this version understands (docs/design/catalog.md#versions)."""
 
-CONSUL_VERSION: Final = "1.22.0"
+CONSUL_VERSION = "1.22.0"
 """The version of Consul whose API rostra follows."""
 
 

@@ -3,12 +3,11 @@ every kind of object (``read``, ``delete``, ``list``)."""
 
 from __future__ import annotations
 
-from argparse import Namespace
 from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.access_objects import AUTH_METHODS, BINDING_RULES, POLICIES, ROLES, TOKENS, AccessObjects, Kind, Object, objects
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.output import print_json, print_line, print_text, visible
 from rostra.errors import BadRequest
 

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import argparse
 import re
-from argparse import Namespace
 from collections.abc import Iterator, Sequence
 
 from rostra.cli.access_objects import POLICIES, ROLES, AccessObjects, Object
 from rostra.cli.files import text_of
-from rostra.cli.flags import Parser
+from rostra.cli.flags import Namespace, Parser
 from rostra.cli.http_api import Api
 from rostra.errors import BadRequest
 
@@ -91,7 +89,7 @@ def variable(text: str) -> tuple[str, str]:
     """``name:value`` or ``name=value``, as the API spells the name."""
     found = re.fullmatch(r"(\w+)[:=](.*)", text, re.DOTALL)
     if found is None:
-        raise argparse.ArgumentTypeError(f'missing ":" in {text!r}')
+        raise ValueError(f'missing ":" in {text!r}')
     return found[1].capitalize(), found[2]
 
 

@@ -4,11 +4,11 @@
 from __future__ import annotations
 
 import json
-from argparse import Namespace
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from rostra.cli import access_text
+from rostra.cli.flags import Namespace
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Query, path_of
 from rostra.errors import BadRequest, NotFound
 

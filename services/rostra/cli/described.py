@@ -61,10 +61,8 @@ def parser_of(command: str) -> Parser:
 
 
 def _flags(parser: Parser) -> Iterator[FlagText]:
-    for action in parser.actions:
-        value = "" if parser.is_switch(action) else str(action.metavar)
-        choices = tuple(map(str, action.choices or ()))
-        yield FlagText(action.option_strings[0].removeprefix("-"), action.help or "", value, choices, value in FILES)
+    for flag in parser.flags.values():
+        yield FlagText(flag.name, flag.text, flag.metavar, tuple(flag.choices), flag.metavar in FILES)
 
 
 def _server_flags() -> Iterator[FlagText]:

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import gc
 import sys
-from typing import Final
 
-OBJECTS_AT_START: Final = 250_000
+OBJECTS_AT_START = 250_000
 """More than a start makes. Collections during it would take a tenth of its time and find next to nothing."""
-SERVERS: Final = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
+SERVERS = frozenset({"agent", "gossip", "consensus", "catalog", "dns", "gateway", "local"})
 
 
 def main() -> int:

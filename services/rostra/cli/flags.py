@@ -1,22 +1,18 @@
 """Flags in Consul's style, which is that of Go's ``flag`` package: ``-flag value``, ``-flag=value`` and ``--flag`` are one, a switch
 may say ``-flag=false``, names are never abbreviated, and a value may begin with a dash.
 
-argparse holds the table and converts the values. It reads single-dash words differently (``-status`` as ``-s tatus``, a value
-beginning with a dash as a flag), so the arguments are first brought into its one unambiguous form, ``-flag=value``.
-
 Consul's flags end at the first argument, and a line that Consul accepts means the same here. In other lines, flags may also follow the
 arguments. After ``--`` everything is an argument.
 """
 
 from __future__ import annotations
 
-import argparse
 import re
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Any, Final, NoReturn
+from types import SimpleNamespace
 
 from rostra.cli.output import complain
 from rostra.common.terminal import width
@@ -25,16 +21,19 @@ from rostra.errors import BadRequest
 HELP_FLAGS = ("-h", "-help", "--h", "--help")
 WIDTH = 80
 """Of help that goes to a file; on a terminal it is as wide as that."""
-_OWN: Final = "Command options"
-HTTP: Final = "HTTP API options"
-_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
-_FALSE: Final = ("0", "f", "F", "false", "FALSE", "False")
+_OWN = "Command options"
+HTTP = "HTTP API options"
+_TRUE = ("1", "t", "T", "true", "TRUE", "True")
+_FALSE = ("0", "f", "F", "false", "FALSE", "False")
 """The spellings that Go's ``flag`` package takes."""
-_IGNORE_ARGUMENTS: Final = (
+_IGNORE_ARGUMENTS = (
     "acl auth-method", "acl binding-rule", "acl policy", "acl role", "acl token", "info", "keygen", "keyring", "maint", "members",
     "monitor", "operator", "reload", "tls", "version",
 )  # fmt: skip
 """The beginnings of the commands that take no arguments, and for which Consul ignores the rest of the line from the first one on."""
+
+Namespace = SimpleNamespace
+"""The values of the flags by name, with ``_`` for each dash."""
 
 
 class HelpAsked(Exception):
@@ -45,7 +44,23 @@ class HelpAsked(Exception):
         self.parser = parser
 
 
-class Parser(argparse.ArgumentParser):
+class Flag:
+    """One flag. ``metavar`` names its value, and is empty for a switch. With a list as ``default``, its values add up. ``convert`` raises
+    ``ValueError`` with the reason."""
+
+    def __init__(
+        self, name: str, text: str, default: object, metavar: str, convert: Callable[[str], object] = str, choices: Sequence[str] = ()
+    ) -> None:
+        self.name = name
+        self.text = text
+        self.default = default
+        self.metavar = metavar
+        self.convert = convert
+        self.choices = choices
+        self.attribute = name.replace("-", "_")
+
+
+class Parser:
     """The flags of one command. ``arguments`` names what follows the flags, as the usage line shows it, and is empty for nothing.
 
     ``ends_at_arguments``: the first word that is no flag begins another program's command line, flags of its own included.
@@ -62,15 +77,17 @@ class Parser(argparse.ArgumentParser):
         ends_at_arguments: bool = False,
         has_data: bool = False,
     ) -> None:
-        super().__init__(prog=f"rostra {command}", description=description, allow_abbrev=False, add_help=False, formatter_class=_formatter)
+        self.prog = f"rostra {command}"
+        self.description = description
+        self.flags: dict[str, Flag] = {}
         self.usage_arguments = arguments
         self._arguments_max = arguments_max if arguments else 0
         self._ends_at_arguments = ends_at_arguments
         self._has_data = has_data
         self._ignores_arguments = command.startswith(_IGNORE_ARGUMENTS)
-        self._switches: dict[str, bool] = {}
-        """For each switch, whether its value may be the next word."""
-        self._flags: dict[str, list[argparse.Action]] = {}
+        self._take_word: set[str] = set()
+        """The switches whose value may be the next word."""
+        self._sections: dict[str, list[Flag]] = {}
         self._section = _OWN
 
     def section(self, title: str) -> None:
@@ -79,49 +96,59 @@ class Parser(argparse.ArgumentParser):
 
     def switch(self, name: str, text: str, *, default: bool = False, takes_word: bool = False) -> None:
         """A flag that is on or off. ``takes_word``: ``true`` or ``false`` may follow as a word, because Consul's flag has a value."""
-        self._switches[name] = takes_word
-        self._add(name, text, type=_boolean, default=default, metavar="")
+        if takes_word:
+            self._take_word.add(name)
+        self._add(Flag(name, text, default, "", _boolean))
 
-    def value(
-        self, name: str, text: str, *, default: str | None = "", metavar: str = "value", choices: Sequence[str] | None = None
-    ) -> None:
+    def value(self, name: str, text: str, *, default: str | None = "", metavar: str = "value", choices: Sequence[str] = ()) -> None:
         """A flag with one value; of several, the last counts. With the default ``None``, an empty value differs from none."""
-        self._add(name, text, default=default, metavar=metavar, choices=choices)
+        self._add(Flag(name, text, default, metavar, choices=choices))
 
     def number(self, name: str, text: str, *, default: int = 0) -> None:
-        self._add(name, text, type=_whole, default=default, metavar="number")
+        self._add(Flag(name, text, default, "number", _whole))
 
     def unsigned(self, name: str, text: str, *, default: int | None = 0) -> None:
         """A whole number of 64 bits without a sign."""
-        self._add(name, text, type=_unsigned, default=default, metavar="number")
+        self._add(Flag(name, text, default, "number", _unsigned))
 
     def duration(self, name: str, text: str) -> None:
         """Seconds, written as ``1.5s`` or ``2m``; 0 if it is not given."""
-        self._add(name, text, type=_duration, default=0.0, metavar="duration")
+        self._add(Flag(name, text, 0.0, "duration", _duration))
 
     def values(self, name: str, text: str, *, metavar: str = "value", convert: Callable[[str], object] = str) -> None:
         """A flag that may be given several times; its values add up."""
-        self._add(name, text, action="append", type=convert, default=[], metavar=metavar)
+        self._add(Flag(name, text, [], metavar, convert))
 
-    def _add(self, name: str, text: str, **settings: Any) -> None:
-        action = self.add_argument(f"-{name}", help=text, **settings)
-        self._flags.setdefault(self._section, []).append(action)
+    def _add(self, flag: Flag) -> None:
+        assert flag.name not in self.flags, flag.name
+        self.flags[flag.name] = flag
+        self._sections.setdefault(self._section, []).append(flag)
 
-    def parse(self, arguments: Sequence[str]) -> argparse.Namespace:
+    def parse(self, arguments: Sequence[str]) -> Namespace:
         """The flags' values by name, and what follows them as ``arguments``.
 
         Raises ``HelpAsked`` for ``-h`` anywhere, and ``BadRequest`` for a flag that does not exist, a value that is missing or
         wrong, and too many arguments.
         """
-        flags, rest = self._bring_into_form(arguments)
+        flags, rest = self._divide(arguments)
         if len(rest) > self._arguments_max:
             raise self._refusal(f"too many arguments (expected {self._arguments_max}, got {len(rest)})")
-        options = self.parse_args(flags)
-        options.arguments = rest
-        return options
+        values = {flag.attribute: flag.default for flag in self.flags.values()}
+        for flag, text in flags:
+            value, earlier = self._converted(flag, text), values[flag.attribute]
+            values[flag.attribute] = [*earlier, value] if isinstance(earlier, list) else value
+        return Namespace(**values, arguments=rest)
 
-    def _bring_into_form(self, arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-        flags: list[str] = []
+    def _converted(self, flag: Flag, text: str) -> object:
+        if flag.choices and text not in flag.choices:
+            raise self._refusal(f"-{flag.name}: invalid choice: {text!r} (choose from {', '.join(map(repr, flag.choices))})")
+        try:
+            return flag.convert(text)
+        except ValueError as error:
+            raise self._refusal(f"-{flag.name}: {error}") from None
+
+    def _divide(self, arguments: Sequence[str]) -> tuple[list[tuple[Flag, str]], list[str]]:
+        flags: list[tuple[Flag, str]] = []
         rest: list[str] = []
         words = deque(arguments)
         while words:
@@ -148,39 +175,24 @@ class Parser(argparse.ArgumentParser):
             return False
         if not self._has_data or len(words) != 1:
             return self._ignores_arguments
-        if words[0].startswith("-") and (name := _split(words[0])[0]) in self._names():
+        if words[0].startswith("-") and (name := _split(words[0])[0]) in self.flags:
             complain(f"Warning: the last word looks like the flag -{name}, but is taken as data. Put flags before the arguments.")
         return True
 
-    def _one_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> str:
+    def _one_flag(self, word: str, words: deque[str], *, may_be_data: bool) -> tuple[Flag, str]:
         name, equals, value = _split(word)
-        if name not in self._names():
+        if name not in self.flags:
             shown = "" if may_be_data or not re.fullmatch(r"\w[\w.-]{0,63}", name) else f": -{name}"
-            hint = did_you_mean(name, self._names(), prefix="-") or ("" if shown else " (put -- before data that begins with a dash)")
+            hint = did_you_mean(name, self.flags, prefix="-") or ("" if shown else " (put -- before data that begins with a dash)")
             raise self._refusal(f"flag provided but not defined{shown}{hint}")
+        flag = self.flags[name]
         if equals:
-            return f"-{name}={value}"
-        if name in self._switches:
-            has_word = self._switches[name] and words and words[0] in _TRUE + _FALSE
-            return f"-{name}={words.popleft() if has_word else 'true'}"
+            return flag, value
+        if not flag.metavar:
+            return flag, words.popleft() if name in self._take_word and words and words[0] in _TRUE + _FALSE else "true"
         if not words:
             raise self._refusal(f"flag needs an argument: -{name}")
-        return f"-{name}={words.popleft()}"
-
-    @property
-    def actions(self) -> list[argparse.Action]:
-        """The flags, as argparse knows them."""
-        return [action for actions in self._flags.values() for action in actions]
-
-    def is_switch(self, action: argparse.Action) -> bool:
-        return action.option_strings[0].removeprefix("-") in self._switches
-
-    def _names(self) -> list[str]:
-        return [option.removeprefix("-") for option in self._option_string_actions]
-
-    def error(self, message: str) -> NoReturn:
-        """What argparse calls for a value it cannot convert."""
-        raise self._refusal(message.removeprefix("argument "))
+        return flag, words.popleft()
 
     def _refusal(self, message: str) -> BadRequest:
         return BadRequest(f"{self.prog}: {message}; {self.prog} -h lists the flags")
@@ -190,17 +202,12 @@ class Parser(argparse.ArgumentParser):
         import textwrap  # here and below: only help pays for it
 
         usage = f"Usage: {self.prog} [options] {self.usage_arguments}".rstrip()
-        paragraphs = textwrap.dedent(self.description or "").strip("\n").split("\n\n")
+        paragraphs = textwrap.dedent(self.description).strip("\n").split("\n\n")
         parts = [usage, *map(_folded, paragraphs)]
-        for title, actions in sorted(self._flags.items(), key=lambda section: section[0] != _OWN):
+        for title, flags in sorted(self._sections.items(), key=lambda section: section[0] != _OWN):
             parts.append(title)
-            parts.extend(_described(action) for action in sorted(actions, key=lambda action: action.dest))
+            parts.extend(_described(flag) for flag in sorted(flags, key=lambda flag: flag.attribute))
         return "\n\n".join(parts) + "\n"
-
-
-def _formatter(prog: str) -> argparse.HelpFormatter:
-    """argparse makes one for each flag to check its metavar; told the width, it does not ask the terminal every time."""
-    return argparse.HelpFormatter(prog, width=WIDTH)
 
 
 def _folded(paragraph: str) -> str:
@@ -212,15 +219,15 @@ def _folded(paragraph: str) -> str:
     return textwrap.fill(paragraph, width(WIDTH), initial_indent="  ", subsequent_indent="  ")
 
 
-def _described(action: argparse.Action) -> str:
+def _described(flag: Flag) -> str:
     import textwrap
 
-    name = action.option_strings[0] + (f"=<{action.metavar}>" if action.metavar else "")
-    text = action.help or ""
-    if action.choices is not None:
-        text += f" One of {', '.join(action.choices)}."
-    if action.default:
-        text += f" Default: {'true' if action.default is True else action.default}."
+    name = f"-{flag.name}" + (f"=<{flag.metavar}>" if flag.metavar else "")
+    text = flag.text
+    if flag.choices:
+        text += f" One of {', '.join(flag.choices)}."
+    if flag.default:
+        text += f" Default: {'true' if flag.default is True else flag.default}."
     return f"  {name}\n{textwrap.fill(text, width(WIDTH), initial_indent='     ', subsequent_indent='     ')}"
 
 
@@ -231,7 +238,7 @@ def _split(word: str) -> tuple[str, str, str]:
 
 def _boolean(text: str) -> bool:
     if text not in _TRUE + _FALSE:
-        raise argparse.ArgumentTypeError(f"invalid boolean value {text!r}")
+        raise ValueError(f"invalid boolean value {text!r}")
     return text in _TRUE
 
 
@@ -240,33 +247,30 @@ def _whole(text: str) -> int:
     for base in (0, 8, 10):
         with suppress(ValueError):
             return int(text, base)
-    raise argparse.ArgumentTypeError(f"invalid int value: {text!r}")
+    raise ValueError(f"invalid int value: {text!r}")
 
 
 def _unsigned(text: str) -> int:
     try:
         number = _whole(text)
-    except argparse.ArgumentTypeError:
+    except ValueError:
         number = -1
     if not 0 <= number < 2**64:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a whole number from 0 to {2**64 - 1}")
+        raise ValueError(f"{text!r} is not a whole number from 0 to {2**64 - 1}")
     return number
 
 
 def _duration(text: str) -> float:
     from rostra.common.durations import parse_duration  # only those who give one pay for it
 
-    try:
-        return parse_duration(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
+    return parse_duration(text)
 
 
 def key_value(text: str) -> tuple[str, str]:
     """``key=value``, for the flags that say so."""
     key, equals, value = text.partition("=")
     if not equals:
-        raise argparse.ArgumentTypeError(f'missing "=" in {text!r}')
+        raise ValueError(f'missing "=" in {text!r}')
     return key, value
 
 

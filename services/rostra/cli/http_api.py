@@ -10,18 +10,20 @@ import json
 import os
 import re
 import socket
-from argparse import Namespace
 from collections.abc import Container, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple
-from urllib.parse import quote, urlencode
 
 from rostra.cli import http_wire
+from rostra.cli.flags import Namespace
 from rostra.cli.output import complain, reason_of
 from rostra.client.errors import BadSetting
-from rostra.client.settings import Settings
+from rostra.client.settings import Settings, quote
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, RostraError, Unavailable
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 TIMEOUT_S = 60.0
 """For one answer: well above the 7 s that an agent waits for a leader and the 5 s that a leaving server drains."""
@@ -49,12 +51,11 @@ class Refused(RostraError):
         self.reason = reason
 
 
-class Answer(NamedTuple):
+class Answer:
     """A whole answer. The names of the headers are in lower case."""
 
-    status: int
-    headers: Mapping[str, str]
-    body: bytes
+    def __init__(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
+        self.status, self.headers, self.body = status, headers, body
 
 
 class Api:
@@ -200,7 +201,7 @@ class Api:
         body: bytes | http_wire.Upload | None = None,
         accepted: Container[int] = (OK,),
     ) -> http_wire.Response:
-        text = urlencode({**self._scope, **(query or {})}, doseq=True)
+        text = _encoded({**self._scope, **(query or {})})
         target = self._agent.prefix + path + (f"?{text}" if text else "")
         response = connection.exchange(method, target, self._headers, body)
         if response.status not in accepted:
@@ -228,6 +229,11 @@ class Api:
 def path_of(*parts: str) -> str:
     """``/v1/`` and the parts, each escaped: a node or a service may be called anything, also ``..``."""
     return "/v1/" + "/".join(quote(part, safe="") if part.strip(".") else part.replace(".", "%2E") for part in parts)
+
+
+def _encoded(query: Query) -> str:
+    pairs = [(name, value) for name, values in query.items() for value in (values if isinstance(values, (list, tuple)) else [values])]
+    return "&".join("=".join(quote(str(part), safe=" ") for part in pair) for pair in pairs).replace(" ", "+")
 
 
 def _read_token_file(path: str) -> str:

@@ -10,7 +10,6 @@ import socket
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from io import BufferedReader
-from typing import Self
 
 LINE_SIZE_MAX = 65536
 HEADERS_MAX = 100
@@ -63,7 +62,7 @@ class Connection:
         self._sock = sock
         self._reader = sock.makefile("rb")
 
-    def __enter__(self) -> Self:
+    def __enter__(self) -> Connection:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -3,51 +3,42 @@
 from __future__ import annotations
 
 import os
-from base64 import b64decode
+from binascii import a2b_base64
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Self
-from urllib.parse import quote
 
 from rostra.cli.http_api import Api, Refused
+from rostra.client.settings import quote
 from rostra.errors import BadRequest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
 
 QUERYING = "querying Consul agent"
 WRITING = "Error! Failed writing data"
 DELAY_HEADER = "x-rostra-lock-delay"
 
 
-class KeyValue(NamedTuple):
-    """A key with its value. ``session`` holds the lock; it is empty if there is none."""
+class KeyValue:
+    """A key with its value, from the JSON of the API. ``session`` holds the lock; it is empty if there is none."""
 
-    key: str
-    value: bytes
-    flags: int
-    session: str
-    lock_index: int
-    create_index: int
-    modify_index: int
-
-    @classmethod
-    def of(cls, record: Mapping[str, Any]) -> Self:
-        """From the JSON of the API."""
-        return cls(
-            record["Key"],
-            b64decode(record["Value"] or ""),
-            record["Flags"],
-            record.get("Session", ""),
-            record["LockIndex"],
-            record["CreateIndex"],
-            record["ModifyIndex"],
-        )
+    def __init__(self, record: Mapping[str, Any]) -> None:
+        self.key: str = record["Key"]
+        self.value = a2b_base64(record["Value"] or "")
+        self.flags: int = record["Flags"]
+        self.session: str = record.get("Session", "")
+        self.lock_index: int = record["LockIndex"]
+        self.create_index: int = record["CreateIndex"]
+        self.modify_index: int = record["ModifyIndex"]
 
 
-class Written(NamedTuple):
+class Written:
     """Whether a write under a condition was done. If a lock is not free yet because its holder has died, rostra's agents say for how
     many seconds."""
 
-    is_done: bool
-    free_in_s: float
+    def __init__(self, is_done: bool, free_in_s: float) -> None:
+        self.is_done, self.free_in_s = is_done, free_in_s
 
 
 class KeyStore:
@@ -63,7 +54,7 @@ class KeyStore:
         """The index of the answer, and the key, or with ``recurse`` in the query all keys that begin with it. With an ``index``, blocks
         until the answer is another one."""
         found, records = self._api.block(path_of_key(key), QUERYING, index, query, may_be_missing=True)
-        return found, [KeyValue.of(record) for record in records or ()]
+        return found, [KeyValue(record) for record in records or ()]
 
     def names(self, prefix: str, separator: str) -> list[str]:
         """The keys that begin with the prefix, cut behind the next separator."""

@@ -14,9 +14,14 @@ import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import IO, Any, Self, TypeVar
 
 from rostra.errors import BadRequest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import IO, Any, Self, TypeVar
+
+    Item = TypeVar("Item")
 
 GAP = "  "
 COLOURS = {"green": "32", "red": "31", "yellow": "33", "dim": "2", "bold": "1"}
@@ -25,7 +30,6 @@ MANY = 4
 """From this many on, work that takes a while for each shows a bar."""
 
 Row = Sequence[str]
-Item = TypeVar("Item")
 
 
 def table(rows: Sequence[Row]) -> str:

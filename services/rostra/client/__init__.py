@@ -31,7 +31,6 @@ docs/guides/use/python.md has more.
 """
 
 from importlib import import_module
-from typing import TYPE_CHECKING
 
 from rostra.client.errors import (
     BadAnswer,
@@ -46,6 +45,7 @@ from rostra.client.errors import (
     Refused,
 )
 
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     from rostra.client.client import Client
     from rostra.client.values import (

@@ -1,22 +1,22 @@
 """Where the agent is and how to speak to it: arguments of ``Client`` or flags of a command, else Consul's environment variables
-(``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``dataclasses``."""
+(``CONSUL_HTTP_ADDR`` and so on). Every command imports this module, so it imports nothing slow, not even ``typing``."""
 
 from __future__ import annotations
 
 import os
+import re
 import sys
 from binascii import b2a_base64
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
-from urllib.parse import quote, urlsplit
 
 from rostra.client.errors import BadSetting
 
+TYPE_CHECKING = False
 if TYPE_CHECKING:
     import ssl
 
-ADDRESS: Final = "127.0.0.1:8500"
+ADDRESS = "127.0.0.1:8500"
 
 
 class Settings:
@@ -122,15 +122,31 @@ class Agent:
             raise BadSetting(f"address {address}: unknown protocol scheme {scheme!r}")
         self.is_tls = scheme == "https" or (scheme == "http" and is_tls_asked_for)
         try:
-            parts = urlsplit("//localhost" if self.socket_path else f"//{rest}")
-            self.host, self.port = parts.hostname or "", parts.port or (443 if self.is_tls else 80)
+            self.host, port, path = _split("localhost:80" if self.socket_path else rest)
         except ValueError as error:
             raise BadSetting(f"address {address}: {error}") from None
         if not self.host:
             raise BadSetting(f"address {address}: no host in it: expected HOST:PORT")
-        self.prefix = quote(parts.path.rstrip("/"), safe="/%:@!$&'()*+,;=")
+        self.port = port or (443 if self.is_tls else 80)
+        self.prefix = quote(path.rstrip("/"), safe="/%:@!$&'()*+,;=")
         self.authority = f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
         self.url = address if self.socket_path else f"{'https' if self.is_tls else 'http'}://{self.authority}{self.prefix}"
+
+
+def quote(text: str | bytes, safe: str = "/") -> str:
+    """The same as ``urllib.parse.quote``, whose import takes a tenth of the time of a command."""
+    plain, data = f"-._~{safe}".encode(), text.encode() if isinstance(text, str) else text
+    return "".join(chr(byte) if byte in plain or bytes([byte]).isalnum() else f"%{byte:02X}" for byte in data)
+
+
+def _split(address: str) -> tuple[str, int | None, str]:
+    """The host, the port and the path. Only an unusual address needs ``urllib``."""
+    if (plain := re.fullmatch(r"([a-z0-9.-]+):([0-9]{1,5})", address)) and int(plain[2]) < 65536:
+        return plain[1], int(plain[2]), ""
+    from urllib.parse import urlsplit
+
+    parts = urlsplit(f"//{address}")
+    return parts.hostname or "", parts.port, parts.path
 
 
 def _content(path: str) -> str:

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import Final
 
-WIDTH_MIN: Final = 40
+WIDTH_MIN = 40
 
 
 def width(otherwise: int) -> int:

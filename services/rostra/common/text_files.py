@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import codecs
-from typing import Final
 
-_MARKS: Final = (
+_MARKS = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark it begins with
     (codecs.BOM_UTF32_BE, "utf-32"),

@@ -15,6 +15,7 @@ def parser() -> Parser:
     parser.value("status", "Which.")
     parser.number("port", "Where.")
     parser.values("tag", "What.")
+    parser.value("format", "How.", default="pretty", choices=("pretty", "json"))
     parser.values("meta", "More.", convert=key_value)
     return parser
 
@@ -24,7 +25,7 @@ def test_a_value_is_given_with_one_dash_or_two_with_or_without_an_equals_sign_an
     assert parser.parse(words).status == "x"
 
 
-@pytest.mark.parametrize("value", ["", "-x", "a=b", "a b", "-wan"])
+@pytest.mark.parametrize("value", ["", "-x", "a=b", "a b", "-wan", "--"])
 def test_a_value_may_be_anything_even_what_looks_like_a_flag(parser: Parser, value: str) -> None:
     assert parser.parse(["-status", value]).status == value
     assert parser.parse([f"-status={value}"]).status == value
@@ -55,6 +56,7 @@ def test_a_switch_takes_no_following_word_and_flags_may_follow_arguments(parser:
         (["-wan=perhaps"], "-wan: invalid boolean value 'perhaps'"),
         (["-port=many"], "-port: invalid int value: 'many'"),
         (["-meta=k"], "-meta: missing \"=\" in 'k'"),
+        (["-format=xml", "-format=json"], "-format: invalid choice: 'xml' (choose from 'pretty', 'json')"),
         (["a", "b", "c"], "too many arguments (expected 2, got 3)"),
     ],
 )

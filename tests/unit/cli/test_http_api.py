@@ -7,7 +7,6 @@ import datetime
 import socket
 import ssl
 import threading
-from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api, Refused, path_of
 from rostra.errors import BadRequest, RostraError, Unavailable
 

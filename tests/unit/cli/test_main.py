@@ -7,6 +7,7 @@ import subprocess
 import sys
 import types
 from collections.abc import Sequence
+from pathlib import Path
 
 import pytest
 
@@ -164,6 +165,39 @@ def test_a_client_command_imports_neither_a_server_library_nor_anything_slow(age
     assert done.returncode == exits.OK
     assert "[::1]:1" in done.stdout
     assert SLOW & set(done.stderr.split()) == set()
+
+
+SHARED = """
+rostra rostra.version rostra.errors rostra.hidden rostra.common rostra.common.terminal rostra.common.text_files
+rostra.cli rostra.cli.entry rostra.cli.main rostra.cli.exits rostra.cli.flags rostra.cli.output rostra.cli.commands
+rostra.cli.http_api rostra.cli.http_wire rostra.client rostra.client.errors rostra.client.settings
+"""
+STANDARD = "__future__, binascii, collections.abc, contextlib, errno, gc, importlib, json, os, re, socket"
+
+
+@pytest.mark.parametrize(
+    ("command", "own"), [("members", "rostra.cli.commands.members"), ("kv get a", "rostra.cli.commands.kv_get rostra.cli.key_store")]
+)
+def test_an_installed_command_imports_only_its_own_module_and_the_http_client(
+    agent: FakeAgent, tmp_path: Path, command: str, own: str
+) -> None:
+    (tmp_path / "rostra").mkdir()
+    for root in ("services", "gateway", "proto"):  # as in the wheel
+        for path in (Path(__file__).parents[3] / root / "rostra").glob("[!_]*"):
+            (tmp_path / "rostra" / path.name).symlink_to(path)
+    (tmp_path / "rostra/__init__.py").symlink_to(sys.modules["rostra"].__file__)
+    agent.answers["GET /v1/agent/members"] = [{"Name": "a", "Addr": "::1", "Port": 1, "Status": 1, "Tags": {"role": "node"}}]
+    agent.answers["GET /v1/kv/a"] = [{"Key": "a", "Value": "Yg==", "Flags": 0, "LockIndex": 0, "CreateIndex": 1, "ModifyIndex": 1}]
+    code = f"""
+import sys, {STANDARD}
+before = set(sys.modules)
+from rostra.cli.entry import main
+assert main() == 0
+print(*set(sys.modules) - before, file=sys.stderr)
+"""
+    words = [sys.executable, "-S", "-c", code, *command.split()]
+    done = subprocess.run(words, cwd=tmp_path, env={"CONSUL_HTTP_ADDR": agent.address}, text=True, capture_output=True, check=True)
+    assert set(done.stderr.split()) == set(f"{SHARED} {own}".split())
 
 
 def test_a_reader_that_goes_away_is_no_traceback() -> None:

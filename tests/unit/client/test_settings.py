@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import ssl
+import urllib.parse
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,7 @@ import pytest
 from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
 from rostra.client import BadSetting, Client, NotReachable
-from rostra.client.settings import Settings
+from rostra.client.settings import Settings, quote
 
 from .small_agent import SmallAgent, answer, small_agent
 
@@ -122,3 +123,9 @@ async def test_agent_and_client_show_each_other_certificates(tmp_path: Path, mon
         async with Client(agent.address, **mine) as client:
             with pytest.raises(NotReachable, match="wrong certificate: IP address mismatch"):
                 await client.catalog.nodes()
+
+
+@pytest.mark.parametrize("safe", ["", "/", " ", "/%:@"])
+def test_quote_is_that_of_the_standard_library(safe: str) -> None:
+    for text in (bytes(range(256)), "a b/ä%€", ""):
+        assert quote(text, safe=safe) == urllib.parse.quote(text, safe=safe)

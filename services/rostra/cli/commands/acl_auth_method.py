@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import Namespace
 from collections.abc import Sequence
 from functools import partial
 
@@ -10,7 +9,7 @@ from rostra.cli import access_commands
 from rostra.cli.access_commands import add_key_flags, add_output_flags, key_of, new_parser, required, show
 from rostra.cli.access_objects import AUTH_METHODS, Object, objects
 from rostra.cli.files import json_of, text_of
-from rostra.cli.flags import Parser
+from rostra.cli.flags import Namespace, Parser
 from rostra.errors import BadRequest
 
 run_read = partial(access_commands.read, AUTH_METHODS)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from urllib.parse import quote
 
 from rostra.cli import exits
 from rostra.cli.access_commands import required, show
@@ -13,6 +12,7 @@ from rostra.cli.access_objects import POLICIES
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_text
+from rostra.client.settings import quote
 from rostra.errors import BadRequest
 
 

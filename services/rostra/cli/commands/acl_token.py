@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from argparse import Namespace
 from collections.abc import Sequence
 from functools import partial
 
@@ -10,6 +9,7 @@ from rostra.cli import access_commands
 from rostra.cli.access_commands import add_key_flags, add_output_flags, key_of, new_parser, show
 from rostra.cli.access_links import Links, add_append_flags, add_link_flags, links, merge, required_links
 from rostra.cli.access_objects import TOKENS, AccessObjects, Object, objects
+from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain
 from rostra.errors import Unsupported

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import time
-from argparse import Namespace
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, answers, clock, duration, first_line, limits
-from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_table, print_text
 from rostra.errors import BadRequest, NotFound, Unavailable

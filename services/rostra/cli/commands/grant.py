@@ -8,7 +8,6 @@ import os
 import re
 import shlex
 import tempfile
-from argparse import Namespace
 from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from typing import Final, NamedTuple
@@ -16,7 +15,7 @@ from typing import Final, NamedTuple
 from rostra.cli import exits
 from rostra.cli.access_objects import POLICIES, TOKENS, AccessObjects, Object
 from rostra.cli.files import FOR_OWNER, text_of, write_new
-from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused
 from rostra.cli.output import complain, print_line
 from rostra.client.errors import BadSetting

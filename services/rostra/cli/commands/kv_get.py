@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-from argparse import Namespace
-from base64 import b64encode
+from binascii import b2a_base64
 from collections.abc import Sequence
 
 from rostra.cli import exits
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import KeyStore, KeyValue, key_argument
 from rostra.cli.output import print_bytes, print_line, visible
@@ -71,4 +70,4 @@ def _shown(record: KeyValue, options: Namespace) -> bytes:
 
 
 def _value(record: KeyValue, options: Namespace) -> bytes:
-    return b64encode(record.value) if options.base64 else record.value
+    return b2a_base64(record.value, newline=False) if options.base64 else record.value

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from argparse import Namespace
 from collections.abc import Sequence
 
 from rostra.cli import exits
 from rostra.cli.files import data_of
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import WRITING, KeyStore, has_hidden_characters
 from rostra.cli.output import print_line

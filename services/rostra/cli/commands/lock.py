@@ -11,7 +11,6 @@ import subprocess
 import sys
 import threading
 import time
-from argparse import Namespace
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import Enum, auto
@@ -20,7 +19,7 @@ from typing import Final, Self
 
 from rostra.cli import exits
 from rostra.cli.child import GRACE_S, Child, command_line
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.key_store import KeyStore
 from rostra.cli.lock_recipe import RENEW_S, RETRY_S, TTL_S, Lock, Mutex, Semaphore, Session, joined

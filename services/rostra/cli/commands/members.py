@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
@@ -13,13 +12,17 @@ from rostra.cli.output import complain, print_json, print_table
 from rostra.errors import BadRequest
 from rostra.version import own_version
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    Member = Mapping[str, Any]
+
 STATUSES = {0: "none", 1: "alive", 2: "leaving", 3: "left", 4: "failed"}
 COLOURS = {"alive": "green", "failed": "red", "leaving": "yellow", "left": "dim"}
 TYPES = {"consul": "server", "node": "client"}
 OLDEST_BUILD = "< 0.3"
 """What Consul shows for a member that does not tell its build."""
-
-Member = Mapping[str, Any]
 
 
 def run(arguments: Sequence[str]) -> int:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from argparse import Namespace
 from collections.abc import Sequence
 from typing import Any
 
 from rostra.cli import exits
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_line, print_table
 from rostra.errors import BadRequest, Conflict

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from argparse import Namespace
 from collections.abc import Sequence
 from typing import Any, Final
 
 from rostra.cli import exits
 from rostra.cli.files import json_of, text_of
-from rostra.cli.flags import Parser, add_server_flags, did_you_mean
+from rostra.cli.flags import Namespace, Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import complain, print_json, print_line, print_table
 from rostra.common.model.plain import plain_address

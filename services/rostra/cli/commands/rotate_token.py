@@ -14,14 +14,13 @@ import os
 import re
 import shlex
 import uuid
-from argparse import Namespace
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from rostra.cli import exits
 from rostra.cli.access_objects import TOKENS, AccessObjects, Object
-from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
 from rostra.cli.output import complain, print_line
 from rostra.common.durable import replace_file

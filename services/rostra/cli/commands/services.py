@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
-from argparse import Namespace
 from collections.abc import Sequence
 from typing import Any
 
 from rostra.cli import exits
-from rostra.cli.flags import Parser, add_server_flags, key_value
+from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
@@ -92,5 +90,5 @@ def _tagged_address(text: str) -> tuple[str, dict[str, str | int]]:
     tag, address = key_value(text)
     host, _, port = address.rpartition(":")
     if not host or not port.isascii() or not port.isdecimal():
-        raise argparse.ArgumentTypeError(f"{address!r} is not host:port")
+        raise ValueError(f"{address!r} is not host:port")
     return tag, {"Address": host.removeprefix("[").removesuffix("]"), "Port": int(port)}

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 import tempfile
-from argparse import Namespace
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO
 
 from rostra.cli import exits
-from rostra.cli.flags import Parser, add_server_flags
+from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line, reason_of
 from rostra.cli.snapshot_files import add_key_flag

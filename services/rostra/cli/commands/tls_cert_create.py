@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import os
-from argparse import Namespace
 from collections.abc import Sequence
 from pathlib import Path
 
 from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
-from rostra.cli.flags import Parser
+from rostra.cli.flags import Namespace, Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.errors import BadRequest
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 import os
 import socket
@@ -72,5 +71,5 @@ def _address(text: str) -> str:
     host, _, port = text.rpartition(":")
     is_port = port.isascii() and port.isdecimal() and 0 < int(port) <= 65535
     if not text.startswith("unix:/") and not (host and "/" not in host and is_port):
-        raise argparse.ArgumentTypeError(f"{text!r} is neither host:port nor unix:/path")
+        raise ValueError(f"{text!r} is neither host:port nor unix:/path")
     return text

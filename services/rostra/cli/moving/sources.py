@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import os
 import re
-from argparse import Namespace
 from collections.abc import Iterator
 from typing import Final
 
-from rostra.cli.flags import Parser
+from rostra.cli.flags import Namespace, Parser
 from rostra.cli.http_api import Api, Refused
 from rostra.cli.output import Progress
 from rostra.cli.snapshot_files import snapshot_file
