@@ -74,7 +74,7 @@ def test_the_role_unit_is_confined_as_the_agents_is() -> None:
 
 
 def test_the_file_for_secure_servers_is_one_that_rostra_takes(tmp_path: Path) -> None:
-    assert init.run(["-servers=10.0.0.1,10.0.0.2,10.0.0.3", str(tmp_path / "secrets")]) == 0
+    init.run(["-servers=10.0.0.1,10.0.0.2,10.0.0.3", str(tmp_path / "secrets")])
     text = (DEPLOY / "systemd" / "secure-server.hcl").read_text()
     (tmp_path / "rostra.hcl").write_text(text.replace("/etc/rostra-cluster.json", f"{tmp_path}/secrets/cluster.json"))
     settings = load([f"-config-dir={tmp_path}", f"-data-dir={tmp_path}/data", "-bind=10.0.0.1"], {}).settings

@@ -237,14 +237,13 @@ def _run_to_its_end(command: str, arguments: Sequence[str]) -> int:
     if sys.platform == "win32" and command in NOT_ON_WINDOWS:
         raise RostraError(f"rostra {command}: this command does not run on Windows")
     try:
-        code = function_of(command)(arguments)
+        return function_of(command)(arguments) or exits.OK
     except HelpAsked as asked:
         print_text(asked.parser.format_help())
         return exits.OK
-    return code
 
 
-def function_of(command: str) -> Callable[[Sequence[str]], int]:
+def function_of(command: str) -> Callable[[Sequence[str]], int | None]:
     """The function that runs a command of ``COMMANDS``: ``run`` in the command's module. The short commands of a group share a module:
     ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
@@ -252,7 +251,8 @@ def function_of(command: str) -> Callable[[Sequence[str]], int]:
     if words[0] == "rotate" and words[1] != "token":
         is_shared = True
     verb = f"_{words.pop()}" if is_shared else ""
-    function: Callable[[Sequence[str]], int] = getattr(importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}"), f"run{verb}")
+    module = importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}")
+    function: Callable[[Sequence[str]], int | None] = getattr(module, f"run{verb}")
     return function
 
 
@@ -262,7 +262,7 @@ def _run_server(name: str, arguments: Sequence[str], group: Sequence[str]) -> in
     if group and any(argument in HELP_FLAGS for argument in arguments):
         print_line(f"{_listed(group, COMMANDS)}\n\nAnd the role of that name:\n")
     if name == "up":
-        return function_of(name)(arguments)
+        return function_of(name)(arguments) or exits.OK
     module = importlib.import_module("rostra.agent.main")
     code: int = module.main(arguments, None if name == "agent" else name)
     return code

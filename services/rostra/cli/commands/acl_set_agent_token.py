@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags, did_you_mean
 from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_line
@@ -23,7 +22,7 @@ SLOTS: Final = {
 """The API's name of each type of token."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "acl set-agent-token",
         """
@@ -57,4 +56,3 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest(f"Unknown token type{did_you_mean(kind, SLOTS)}")
     Api(options).put(path_of("agent", "token", SLOTS[kind]), f'Failed to set ACL token "{kind}"', body={"Token": token})
     print_line(f'ACL token "{kind}" set successfully')
-    return exits.OK

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.access_commands import required, show
 from rostra.cli.access_links import templates_in, variable
 from rostra.cli.access_objects import POLICIES
@@ -16,17 +15,16 @@ from rostra.client.settings import quote
 from rostra.errors import BadRequest
 
 
-def run_list(arguments: Sequence[str]) -> int:
+def run_list(arguments: Sequence[str]) -> None:
     options = _parser("list", "Lists the templates that tokens and roles can get rights from, with -templated-policy.").parse(arguments)
     found = Api(options).get("/v1/acl/templated-policies", "Failed to retrieve the templated policy list", dict)
     if options.format == "json":
         print_json(found)
     else:
         print_text("".join(f"{name}\n" for name in sorted(found)))
-    return exits.OK
 
 
-def run_read(arguments: Sequence[str]) -> int:
+def run_read(arguments: Sequence[str]) -> None:
     parser = _parser("read", "Shows the rules of a template. {{.Name}} stands for the variable name.")
     parser.value("name", "The name of the template.", metavar="name")
     options = parser.parse(arguments)
@@ -36,7 +34,6 @@ def run_read(arguments: Sequence[str]) -> int:
         print_json(found)
     else:
         print_text(f"{found['Template'].strip()}\n")
-    return exits.OK
 
 
 def run_preview(arguments: Sequence[str]) -> int:

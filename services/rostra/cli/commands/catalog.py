@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import complain, print_json, print_line, print_table, visible
@@ -17,7 +16,7 @@ TAGS_GAP = 6
 """Spaces between the longest name and the tags. Consul also cuts the spaces at the very end of the list."""
 
 
-def run_datacenters(arguments: Sequence[str]) -> int:
+def run_datacenters(arguments: Sequence[str]) -> None:
     parser = Parser("catalog datacenters", "Lists the datacenters that are known here, nearest first.")
     add_server_flags(parser)
     parser.value("format", "json: for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -28,10 +27,9 @@ def run_datacenters(arguments: Sequence[str]) -> int:
     else:
         for datacenter in datacenters:
             print_line(datacenter)
-    return exits.OK
 
 
-def run_nodes(arguments: Sequence[str]) -> int:
+def run_nodes(arguments: Sequence[str]) -> None:
     parser = Parser("catalog nodes", "Lists the nodes in the catalog of a datacenter, or those that run a service.")
     add_server_flags(parser)
     parser.switch("detailed", "Show whole IDs, all addresses, and metadata.")
@@ -48,7 +46,6 @@ def run_nodes(arguments: Sequence[str]) -> int:
         print_table(_detailed(nodes) if options.detailed else _brief(nodes))
     else:
         complain("No nodes match the given query - try expanding your search.")
-    return exits.OK
 
 
 def _nodes(options: Namespace) -> list[Node]:
@@ -78,7 +75,7 @@ def _pairs(values: Mapping[str, str] | None) -> str:
     return ", ".join(f"{name}={value}" for name, value in sorted((values or {}).items()))
 
 
-def run_services(arguments: Sequence[str]) -> int:
+def run_services(arguments: Sequence[str]) -> None:
     parser = Parser("catalog services", "Lists the services in the catalog of a datacenter, or those of one node.")
     add_server_flags(parser)
     parser.value("node", "Only services of this node, by name or ID.", metavar="node")
@@ -96,7 +93,6 @@ def run_services(arguments: Sequence[str]) -> int:
         print_line("\n".join(visible(name.ljust(width) + ",".join(sorted(tags))) for name, tags in services.items()).rstrip())
     else:
         print_line("\n".join(map(visible, services)))
-    return exits.OK
 
 
 def _services(options: Namespace) -> Mapping[str, list[str]]:

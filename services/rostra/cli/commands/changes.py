@@ -11,7 +11,6 @@ from datetime import datetime, timedelta
 from datetime import time as clock_time
 from typing import Any, Final, NoReturn
 
-from rostra.cli import exits
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, answers, clock, first_line, limits
 from rostra.cli.flags import Namespace, Parser, add_http_flags
@@ -28,7 +27,7 @@ KINDS: Final = ("node", "service", "check", "key")
 AUTHORS: Final = {"anonymous": "by anonymous", "agent": "by the agent", "leader": "by the leader", "expiry": "by the expiry of a session"}
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "changes",
         """
@@ -62,7 +61,6 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest("rostra changes: -last is a positive duration, and cannot be used with -since", field="last")
     with suppress(KeyboardInterrupt):  # the way to end -follow
         _show(Api(options), options)
-    return exits.OK
 
 
 def _show(api: Api, options: Namespace) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, did_you_mean
 from rostra.cli.output import print_text
 from rostra.errors import BadRequest
@@ -13,7 +12,7 @@ from rostra.errors import BadRequest
 SHELLS = ("bash", "zsh", "fish")
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "completion",
         """
@@ -36,4 +35,3 @@ def run(arguments: Sequence[str]) -> int:
 
     script: str = importlib.import_module(f"rostra.cli.completions.{shell}").script(list(commands()))
     print_text(script)
-    return exits.OK

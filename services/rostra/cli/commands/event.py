@@ -7,14 +7,13 @@ import os
 import re
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "event",
         """
@@ -47,4 +46,3 @@ def run(arguments: Sequence[str]) -> int:
             raise BadRequest(f"Failed to compile {found[1]} filter regexp: {found[2]}", field=found[1]) from None
         raise
     print_line(f"Event ID: {json.loads(answer.body)['ID']}")
-    return exits.OK

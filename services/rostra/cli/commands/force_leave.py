@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, path_of
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "force-leave",
         """
@@ -27,4 +26,3 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest("A single node name must be specified to force leave; rostra force-leave -h shows how")
     query = {name: "1" for name in ("prune", "wan") if getattr(options, name)}
     Api(options).put(path_of("agent", "force-leave", options.arguments[0]), "force leaving", query)
-    return exits.OK

@@ -12,7 +12,6 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 from typing import Final, NamedTuple
 
-from rostra.cli import exits
 from rostra.cli.access_objects import POLICIES, TOKENS, AccessObjects, Object
 from rostra.cli.files import FOR_OWNER, text_of, write_new
 from rostra.cli.flags import Namespace, Parser, add_http_flags
@@ -57,7 +56,7 @@ class Way(NamedTuple):
     console: str = "not checked"
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "grant",
         """
@@ -107,7 +106,6 @@ def run(arguments: Sequence[str]) -> int:
     print_line(f"Wrote {path}. It is a secret: send it to {name} in a safe way.")
     for label, text in (("Address", way.url), ("Console", way.console), ("Rights", rights), ("Valid until", until), ("To undo", undo)):
         print_line(f"{label + ':':<13}{text}")
-    return exits.OK
 
 
 def _wish(api: Api, name: str, options: Namespace) -> Object:

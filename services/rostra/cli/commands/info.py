@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_line
 from rostra.errors import RostraError
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser("info", "Shows what the agent says of itself: build, raft, gossip, runtime.")
     add_http_flags(parser)
     parser.value("format", "json: for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -26,4 +25,3 @@ def run(arguments: Sequence[str]) -> int:
                 print_line(f"\t{name} = {value}")
     if missed := sections.get("missed"):
         raise RostraError(f"these processes of the node have not given their numbers: {', '.join(sorted(missed))}")
-    return exits.OK

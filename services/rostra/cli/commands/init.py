@@ -13,7 +13,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from rostra.cli import exits
 from rostra.cli.files import FOR_OWNER
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
@@ -27,7 +26,7 @@ NAME_MAX: Final = 64
 """Of the common name in a certificate (RFC 5280, appendix A.1)."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "init",
         """
@@ -72,7 +71,6 @@ def run(arguments: Sequence[str]) -> int:
     }
     _write_all(folder, files)
     print_line(_next_steps(folder, cluster))
-    return exits.OK
 
 
 def _address(text: str) -> str:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.commands.node import FORBIDDEN, what_remains
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
@@ -16,7 +15,7 @@ from rostra.errors import BadRequest, NotFound
 NOT_IMPLEMENTED = 501
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "invite",
         """
@@ -37,10 +36,9 @@ def run(arguments: Sequence[str]) -> int:
     made = json.loads(Api(options).ask("PUT", "/v1/acl/invitation", "creating the invitation", body=body).body)
     complain(f"Invitation {made['ID']} for {_kind(options.server)}, valid until {_time(made['ExpirationTime'])}")
     print_line(made["Invitation"])
-    return exits.OK
 
 
-def run_list(arguments: Sequence[str]) -> int:
+def run_list(arguments: Sequence[str]) -> None:
     parser = Parser("invite list", "Lists the invitations that have neither expired nor been revoked, without their secrets.")
     add_http_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -48,15 +46,14 @@ def run_list(arguments: Sequence[str]) -> int:
     found = Api(options).get("/v1/acl/invitations", "listing the invitations", list)
     if options.format == "json":
         print_json(found)
-        return exits.OK
+        return
     rows = [
         (each["ID"], _kind(each["Server"]), f"{each['Used']} of {each['Uses'] or 'any'}", _time(each["ExpirationTime"])) for each in found
     ]
     print_table([("ID", "For", "Used", "Expires"), *rows])
-    return exits.OK
 
 
-def run_revoke(arguments: Sequence[str]) -> int:
+def run_revoke(arguments: Sequence[str]) -> None:
     parser = Parser(
         "invite revoke",
         """
@@ -76,7 +73,7 @@ def run_revoke(arguments: Sequence[str]) -> int:
     if not options.node:
         api.change("DELETE", path_of("acl", "invitation", options.arguments[0]), "revoking the invitation")
         print_line("Revoked the invitation")
-        return exits.OK
+        return
     path = path_of("acl", "token", node_accessor(options.node))
     found = api.ask("GET", path, "reading the token of the node", accepted=(OK, FORBIDDEN, NOT_FOUND))
     if found.status != OK and b"ACL not found" in found.body:
@@ -92,7 +89,6 @@ def run_revoke(arguments: Sequence[str]) -> int:
     else:  # the agent or the server has version 0.3
         api.change("DELETE", path, "deleting the token of the node")
     print_line(f"Revoked the token of {options.node}")
-    return exits.OK
 
 
 def _kind(is_server: bool) -> str:

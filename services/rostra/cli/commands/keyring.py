@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
@@ -21,7 +20,7 @@ CHANGES = {
 """Flag to method, what is printed, and what went wrong if it did."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "keyring",
         """
@@ -50,7 +49,6 @@ def run(arguments: Sequence[str]) -> int:
         _change(options, actions[0])
     else:
         _list(options, is_primary=actions[0] == "list_primary")
-    return exits.OK
 
 
 def _change(options: Namespace, action: str) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import KeyStore, key_argument
@@ -12,7 +11,7 @@ from rostra.cli.output import can_ask, is_agreed, print_line, visible
 from rostra.errors import BadRequest, Conflict
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv delete",
         """
@@ -36,7 +35,7 @@ def run(arguments: Sequence[str]) -> int:
             raise Conflict("Nothing was deleted")
         store.delete(key, {"recurse": ""}, f"Error! Did not delete prefix {key}")
         print_line(f"Success! Deleted keys with prefix: {key}")
-        return exits.OK
+        return
     if options.cas:
         refusal = f"Error! Did not delete key {key}"
         if not store.delete(key, {"cas": str(options.modify_index)}, refusal):
@@ -44,7 +43,6 @@ def run(arguments: Sequence[str]) -> int:
     else:
         store.delete(key, doing=f"deleting key {key}")
     print_line(f"Success! Deleted key: {key}")
-    return exits.OK
 
 
 def _check(options: Namespace, key: str) -> None:

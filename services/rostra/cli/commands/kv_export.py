@@ -7,7 +7,6 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import NOT_FOUND, Api, Refused
 from rostra.cli.key_store import QUERYING, KeyStore, key_argument, path_of_key
@@ -18,7 +17,7 @@ ESCAPES: Final = {ord(character): f"\\u{ord(character):04x}" for character in "<
 """Go's JSON writes these so that a browser never takes a text for markup. Files of both programs are the same."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv export",
         """
@@ -34,7 +33,6 @@ def run(arguments: Sequence[str]) -> int:
     argument, api = key_argument(options.arguments), Api(options)
     entries = _entries(_read(api, path_of_key(KeyStore(api).name_of(argument, is_prefix=True))))
     print_bytes(("[\n" + ",\n".join(entries) + "\n]\n" if entries else "[]\n").encode())
-    return exits.OK
 
 
 def _read(api: Api, path: str) -> bytes:

@@ -6,7 +6,6 @@ import os
 from binascii import b2a_base64
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.key_store import KeyStore, KeyValue, key_argument
@@ -17,7 +16,7 @@ COLUMN = 17
 """Where the values of ``-detailed`` begin."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv get",
         """
@@ -38,18 +37,17 @@ def run(arguments: Sequence[str]) -> int:
     if options.keys:
         for name in store.names(key, options.separator):
             print_line(visible(name))
-        return exits.OK
+        return
     if options.recurse:
         shown = [_shown(record, options) for record in store.read(key, query={"recurse": ""})[1]]
         print_bytes((b"\n" if options.detailed else b"").join(shown))
-        return exits.OK
+        return
     if not key:
         raise BadRequest("Error! Missing KEY argument")
     record = store.get(key)
     if record is None:
         raise NotFound(f"Error! No key exists at: {key}")
     print_bytes(_shown(record, options) if options.detailed else _value(record, options) + b"\n")
-    return exits.OK
 
 
 def _shown(record: KeyValue, options: Namespace) -> bytes:

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from rostra.cli import exits
 from rostra.cli.files import data_of, json_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
@@ -38,7 +37,7 @@ class Batch(NamedTuple):
     body: bytes
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv import",
         """
@@ -66,7 +65,6 @@ def run(arguments: Sequence[str]) -> int:
     if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
         more = f" and {len(odd) - 1} more" if len(odd) > 1 else ""
         complain(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {odd[0]!r}{more}")
-    return exits.OK
 
 
 def _entries(arguments: Sequence[str]) -> list[Entry]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.files import data_of
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
@@ -14,7 +13,7 @@ from rostra.common.base64_text import decode_base64
 from rostra.errors import BadRequest, Conflict
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "kv put",
         """
@@ -47,7 +46,6 @@ def run(arguments: Sequence[str]) -> int:
     if not store.put(key, value, query, doing).is_done:
         raise Conflict(refusal)
     print_line(done)
-    return exits.OK
 
 
 def _key_and_value(options: Namespace) -> tuple[str, bytes]:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
 from rostra.cli.output import print_line
 from rostra.errors import PermissionDenied
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "leave", "The agent leaves its cluster and stops, with all processes of its node. The cluster does not report it as failed."
     )
@@ -26,4 +25,3 @@ def run(arguments: Sequence[str]) -> int:
         advice = "Give a token with agent:write (-token, CONSUL_HTTP_TOKEN), or stop a client agent with Ctrl-C or SIGTERM: it then leaves"
         raise PermissionDenied(f"{refused}. {advice}") from None
     print_line("Graceful leave complete")
-    return exits.OK

@@ -7,7 +7,6 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from rostra.cli import exits
 from rostra.cli.access_commands import required
 from rostra.cli.files import replacing
 from rostra.cli.flags import Parser, add_server_flags, key_value
@@ -17,7 +16,7 @@ from rostra.common.text_files import decode
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "login",
         """
@@ -43,7 +42,6 @@ def run(arguments: Sequence[str]) -> int:
     with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
         answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
         sink.write(json.loads(answer.body)["SecretID"].encode())
-    return exits.OK
 
 
 def _credentials(path: str) -> str:

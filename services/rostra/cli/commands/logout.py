@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser("logout", 'Deletes the token of the request, which "rostra login" has created: give it with -token-file.')
     add_server_flags(parser)
     Api(parser.parse(arguments)).change("POST", "/v1/acl/logout", "destroying token")
-    return exits.OK

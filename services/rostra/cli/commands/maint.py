@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused, path_of
 from rostra.cli.output import print_line
@@ -15,7 +14,7 @@ NODE_CHECK = "_node_maintenance"
 SERVICE_CHECK = "_service_maintenance:"
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "maint",
         """
@@ -39,7 +38,6 @@ def run(arguments: Sequence[str]) -> int:
         _change(options)
     else:
         _show(Api(options), options.node)
-    return exits.OK
 
 
 def _check(options: Namespace) -> None:

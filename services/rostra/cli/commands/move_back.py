@@ -6,13 +6,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from rostra.agent.consul.give_back import give_back
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "move back",
         """
@@ -33,4 +32,3 @@ def run(arguments: Sequence[str]) -> int:
     for check_id, fields in given.newer.items():
         complain(f"Warning: check {check_id!r} has {', '.join(fields)}. A Consul that does not know this, such as 1.8, ignores the check.")
     print_line(f"Consul's files now have {given.services} services and {given.checks} checks. rostra's data are in {given.kept_at}")
-    return exits.OK

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.commands import rotate
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
@@ -17,7 +16,7 @@ from rostra.errors import BadRequest, NotFound, RostraError
 FORBIDDEN = 403
 
 
-def run_list(arguments: Sequence[str]) -> int:
+def run_list(arguments: Sequence[str]) -> None:
     parser = Parser("node list", "Lists the nodes that the cluster has admitted, also those that are off.")
     add_http_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -27,10 +26,9 @@ def run_list(arguments: Sequence[str]) -> int:
         print_json(found)
     else:
         print_table([("Node", "Type", "Address", "Renewed", "Invitation", "State"), *map(_row, found)])
-    return exits.OK
 
 
-def run_remove(arguments: Sequence[str]) -> int:
+def run_remove(arguments: Sequence[str]) -> None:
     parser = Parser(
         "node remove",
         """
@@ -66,11 +64,10 @@ def run_remove(arguments: Sequence[str]) -> int:
         )
     if options.keep_gossip_key:
         print_line("It still has the gossip key. Change that with: rostra rotate gossip-key")
-        return exits.OK
+        return
     rotate.change(api, "gossip-key")
     with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
         api.put(path_of("agent", "force-leave", name), "marking the member as left")
-    return exits.OK
 
 
 def what_remains(done: Mapping[str, Any]) -> Iterator[str]:

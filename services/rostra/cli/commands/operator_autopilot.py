@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_json, print_line, print_table
@@ -27,7 +26,7 @@ BOOLEANS = {"true": True, "false": False}
 COLOURS = {"leader": "green", "false": "red"}
 
 
-def run_get_config(arguments: Sequence[str]) -> int:
+def run_get_config(arguments: Sequence[str]) -> None:
     parser = Parser("operator autopilot get-config", "Shows how the servers are kept: which are removed, and when a new one votes.")
     add_server_flags(parser)
     configuration = Api(parser.parse(arguments)).get(PATH, "querying Autopilot configuration", dict)
@@ -36,10 +35,9 @@ def run_get_config(arguments: Sequence[str]) -> int:
         if isinstance(value, bool):
             value = str(value).lower()
         print_line(f"{key} = {value}" if value != "" else f'{key} = ""')
-    return exits.OK
 
 
-def run_set_config(arguments: Sequence[str]) -> int:
+def run_set_config(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator autopilot set-config",
         """
@@ -60,7 +58,6 @@ def run_set_config(arguments: Sequence[str]) -> int:
     if not api.set(PATH, "setting Autopilot configuration", {"cas": str(configuration["ModifyIndex"])}, changed):
         raise Conflict("Configuration could not be atomically updated, please try again")
     print_line("Configuration updated!")
-    return exits.OK
 
 
 def _given(options: Namespace) -> dict[str, Any]:
@@ -80,7 +77,7 @@ def _given(options: Namespace) -> dict[str, Any]:
     return found
 
 
-def run_state(arguments: Sequence[str]) -> int:
+def run_state(arguments: Sequence[str]) -> None:
     parser = Parser("operator autopilot state", "Shows the servers as the leader sees them, and whether all is well with each.")
     add_server_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -88,7 +85,7 @@ def run_state(arguments: Sequence[str]) -> int:
     state = Api(options).get("/v1/operator/autopilot/state", "getting Autopilot state", dict)
     if options.format == "json":
         print_json(state)
-        return exits.OK
+        return
     print_line(f"Healthy:           {str(state['Healthy']).lower()}")
     print_line(f"Failure Tolerance: {state['FailureTolerance']}")
     print_line(f"Leader:            {state['Leader']}\n")
@@ -101,4 +98,3 @@ def run_state(arguments: Sequence[str]) -> int:
     print_table(rows, COLOURS)
     if reasons := [f"{server['Name']}: {server['Reason']}" for server in servers if server.get("Reason")]:
         print_line("\n".join(["", *reasons]))
-    return exits.OK

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
 from rostra.cli.output import print_json, print_line, print_table
@@ -17,7 +16,7 @@ UNHEALTHY = 429
 INDEXES_WAIT_S = 3.0
 
 
-def run_list_peers(arguments: Sequence[str]) -> int:
+def run_list_peers(arguments: Sequence[str]) -> None:
     parser = Parser("operator raft list-peers", "Lists the servers in the Raft configuration of a datacenter, and who leads.")
     add_server_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -26,7 +25,7 @@ def run_list_peers(arguments: Sequence[str]) -> int:
     configuration = api.get("/v1/operator/raft/configuration", "getting peers", dict)
     if options.format == "json":
         print_json(configuration)
-        return exits.OK
+        return
     rows = [["Node", "ID", "Address", "State", "Voter", "RaftProtocol", "Commit Index", "Trails Leader By"]]
     leader = next((server["ID"] for server in configuration["Servers"] if server["Leader"]), None)
     indexes = _last_indexes(api) if leader else {}
@@ -37,7 +36,6 @@ def run_list_peers(arguments: Sequence[str]) -> int:
         progress = [str(index or UNKNOWN), "-" if server["Leader"] else _lag(indexes.get(leader), index)]
         rows.append([server["Node"], server["ID"], server["Address"], state, voter, str(server["ProtocolVersion"]), *progress])
     print_table(rows, COLOURS)
-    return exits.OK
 
 
 def _last_indexes(api: Api) -> dict[str | None, int]:
@@ -56,7 +54,7 @@ def _lag(of_leader: int | None, index: int | None) -> str:
     return f"{count} commit" if count == 1 else f"{count} commits"
 
 
-def run_remove_peer(arguments: Sequence[str]) -> int:
+def run_remove_peer(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator raft remove-peer",
         """
@@ -77,10 +75,9 @@ def run_remove_peer(arguments: Sequence[str]) -> int:
     value = options.address or options.id
     Api(options).change("DELETE", "/v1/operator/raft/peer", "removing peer", {name: value})
     print_line(f'Removed peer with {name} "{value}"')
-    return exits.OK
 
 
-def run_transfer_leader(arguments: Sequence[str]) -> int:
+def run_transfer_leader(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator raft transfer-leader",
         """
@@ -96,4 +93,3 @@ def run_transfer_leader(arguments: Sequence[str]) -> int:
     query = {"id": options.id} if options.id else {}
     Api(options).change("POST", "/v1/operator/raft/transfer-leader", "transferring leadership", query)
     print_line("Success")
-    return exits.OK

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line, print_table
@@ -15,7 +14,7 @@ Usage = Mapping[str, Mapping[str, Any]]
 """The counts of each datacenter."""
 
 
-def run_instances(arguments: Sequence[str]) -> int:
+def run_instances(arguments: Sequence[str]) -> None:
     parser = Parser(
         "operator usage instances",
         """
@@ -38,7 +37,6 @@ def run_instances(arguments: Sequence[str]) -> int:
         print_line("Connect Services" if options.connect else "\nConnect Services")
         rows = [(name, *pair) for name, each in usage.items() for pair in each["ConnectServiceInstances"].items()]
         _print_counts(("Datacenter", "Type", "Service instances"), rows, is_one=len(usage) == 1)
-    return exits.OK
 
 
 def _print_services(usage: Usage) -> None:

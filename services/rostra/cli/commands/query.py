@@ -20,7 +20,7 @@ ID_LENGTH: Final = 36
 Query = dict[str, Any]
 
 
-def run_list(arguments: Sequence[str]) -> int:
+def run_list(arguments: Sequence[str]) -> None:
     parser = _parser("list", "Lists the prepared queries. A name that ends in * is a template: it answers all names that begin so.")
     _add_format(parser)
     options = parser.parse(arguments)
@@ -31,18 +31,16 @@ def run_list(arguments: Sequence[str]) -> int:
         complain("There are no prepared queries.")
     else:
         print_table([("Name", "Service", "Failover", "ID"), *map(_cells, queries)])
-    return exits.OK
 
 
-def run_read(arguments: Sequence[str]) -> int:
+def run_read(arguments: Sequence[str]) -> None:
     parser = _parser("read", "Shows the definition of a prepared query as JSON. query update takes it back.", "QUERY")
     options = parser.parse(arguments)
     (name,) = _arguments(options, "the name or ID of a query")
     print_json(_find(Api(options), name))
-    return exits.OK
 
 
-def run_create(arguments: Sequence[str]) -> int:
+def run_create(arguments: Sequence[str]) -> None:
     parser = _parser(
         "create",
         """
@@ -57,10 +55,9 @@ def run_create(arguments: Sequence[str]) -> int:
     definition = _definition(text)
     answer = Api(options).ask("POST", PATH, "creating the query", body=json.dumps(definition).encode())
     print_line(f"Created query: {json.loads(answer.body)['ID']}")
-    return exits.OK
 
 
-def run_update(arguments: Sequence[str]) -> int:
+def run_update(arguments: Sequence[str]) -> None:
     parser = _parser(
         "update",
         """
@@ -78,10 +75,9 @@ def run_update(arguments: Sequence[str]) -> int:
     query_id = _id_of(api, name)
     api.put(path_of("query", query_id), f'updating query "{name}"', body=definition)
     print_line(f"Updated query: {query_id}")
-    return exits.OK
 
 
-def run_delete(arguments: Sequence[str]) -> int:
+def run_delete(arguments: Sequence[str]) -> None:
     parser = _parser("delete", "Deletes a prepared query.", "QUERY")
     options = parser.parse(arguments)
     (name,) = _arguments(options, "the name or ID of a query")
@@ -89,7 +85,6 @@ def run_delete(arguments: Sequence[str]) -> int:
     query_id = _id_of(api, name)
     api.change("DELETE", path_of("query", query_id), f'deleting query "{name}"')
     print_line(f"Deleted query: {query_id}")
-    return exits.OK
 
 
 def run_execute(arguments: Sequence[str]) -> int:
@@ -116,12 +111,11 @@ def run_execute(arguments: Sequence[str]) -> int:
     return exits.OK if instances else exits.NO_MATCH
 
 
-def run_explain(arguments: Sequence[str]) -> int:
+def run_explain(arguments: Sequence[str]) -> None:
     parser = _parser("explain", "Shows the prepared query that a name selects, as JSON, with its template filled in.", "NAME")
     options = parser.parse(arguments)
     (name,) = _arguments(options, "a name")
     print_json(_ask(Api(options), name, "explain", {})["Query"])
-    return exits.OK
 
 
 def _parser(verb: str, description: str, arguments: str = "") -> Parser:

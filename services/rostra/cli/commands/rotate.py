@@ -7,7 +7,6 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Literal
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api, Refused
 from rostra.cli.output import complain, print_json, print_line
@@ -30,7 +29,7 @@ _STEPS: Final = {
 _GOES_ON: Final = "The change goes on without this command: rostra rotate status shows it."
 
 
-def run_gossip_key(arguments: Sequence[str]) -> int:
+def run_gossip_key(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate gossip-key",
         """
@@ -42,10 +41,9 @@ def run_gossip_key(arguments: Sequence[str]) -> int:
     )
     add_http_flags(parser)
     change(Api(parser.parse(arguments)), "gossip-key")
-    return exits.OK
 
 
-def run_authority(arguments: Sequence[str]) -> int:
+def run_authority(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate authority",
         """
@@ -62,10 +60,9 @@ def run_authority(arguments: Sequence[str]) -> int:
         if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
             print_line(f"An invitation for servers gives the new key to its holder. To end it: rostra invite revoke {each['ID']}")
     print_line("Save a backup now: earlier ones have only the old authority, which the nodes no longer trust.")
-    return exits.OK
 
 
-def run_status(arguments: Sequence[str]) -> int:
+def run_status(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate status", "Shows whether the gossip key or the authority is being changed, and which nodes the change waits for."
     )
@@ -75,7 +72,7 @@ def run_status(arguments: Sequence[str]) -> int:
     status = _status(Api(options))
     if options.format == "json":
         print_json(status)
-        return exits.OK
+        return
     for what, name in (("gossip-key", "Gossip key"), ("authority", "Authority")):
         found = status[_FIELDS[what]]
         if found["Step"] < found["Steps"]:
@@ -85,7 +82,6 @@ def run_status(arguments: Sequence[str]) -> int:
         else:
             print_line(f"{name}: no change is under way.")
     print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
-    return exits.OK
 
 
 def change(api: Api, what: Secret) -> None:

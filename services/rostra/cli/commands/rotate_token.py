@@ -18,7 +18,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from rostra.cli import exits
 from rostra.cli.access_objects import TOKENS, AccessObjects, Object
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import FORBIDDEN, Api, Refused
@@ -39,7 +38,7 @@ KEPT: Final = ("Description", "Name", "Local", "ExpirationTime", "Policies", "Ro
 """The fields that the new token takes from the old one."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rotate token",
         """
@@ -66,7 +65,6 @@ def run(arguments: Sequence[str]) -> int:
             _create(options, file)
         _delete(options, file)
     print_line(f"Done. Load the new token: . {shlex.quote(str(path.absolute()))}")
-    return exits.OK
 
 
 def _create(options: Namespace, file: _TokenFile) -> None:

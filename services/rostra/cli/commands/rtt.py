@@ -6,7 +6,6 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
@@ -16,7 +15,7 @@ Coordinate = Mapping[str, Any]
 """As the API shows it."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "rtt",
         """
@@ -43,7 +42,6 @@ def run(arguments: Sequence[str]) -> int:
             raise NotFound(f'Could not find a coordinate for node "{name}"')
     trip_s = distance_s(known[names[0]], known[names[1]])
     print_line(f"Estimated {names[0]} <-> {names[1]} rtt: {trip_s * 1000:.3f} ms (using {'WAN' if options.wan else 'LAN'} coordinates)")
-    return exits.OK
 
 
 def distance_s(one: Coordinate, other: Coordinate) -> float:

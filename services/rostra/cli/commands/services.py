@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags, key_value
 from rostra.cli.http_api import Api, path_of
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
 
 
-def run_deregister(arguments: Sequence[str]) -> int:
+def run_deregister(arguments: Sequence[str]) -> None:
     parser = Parser(
         "services deregister",
         "Takes services from the agent that they were registered with: those in the files and folders, or one by its ID.",
@@ -33,10 +32,9 @@ def run_deregister(arguments: Sequence[str]) -> int:
     for service_id in ids:
         api.put(path_of("agent", "service", "deregister", service_id), f'deregistering service "{service_id}"')
         print_line(f"Deregistered service: {service_id}")
-    return exits.OK
 
 
-def run_register(arguments: Sequence[str]) -> int:
+def run_register(arguments: Sequence[str]) -> None:
     parser = Parser(
         "services register",
         "Registers services with the agent: those in the files (JSON or HCL) and folders, or one by flags.",
@@ -68,7 +66,6 @@ def run_register(arguments: Sequence[str]) -> int:
     for service in services:
         api.put("/v1/agent/service/register", f'registering service "{service["Name"]}"', body=service)
         print_line(f"Registered service: {service['Name']}")
-    return exits.OK
 
 
 def _from_flags(options: Namespace) -> dict[str, Any]:

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 import msgspec
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import opened, print_json, print_line, print_table, print_text
 from rostra.cli.snapshot_files import Source, add_key_flag, snapshot_file
@@ -26,7 +25,7 @@ class _Row(NamedTuple):
     size: int
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot inspect",
         """
@@ -59,7 +58,6 @@ def run(arguments: Sequence[str]) -> int:
         raise BadRequest(f"Error verifying snapshot: {error}") from None
     keys = sorted((_Row(name.decode(errors="backslashreplace"), *group) for name, group in groups.items()), key=lambda row: -row.size)
     (_print_json if options.format == "json" else _print_tables)(reader, source, keys if options.kvdetails else None)
-    return exits.OK
 
 
 def _archived(path: str, state: Source) -> Iterable[bytes]:

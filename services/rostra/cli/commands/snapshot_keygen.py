@@ -6,7 +6,6 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line, reason_of
 from rostra.common.backup.seal import new_key
@@ -14,7 +13,7 @@ from rostra.common.durable import changing_folder
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot keygen",
         """
@@ -36,4 +35,3 @@ def run(arguments: Sequence[str]) -> int:
     except OSError as error:
         raise BadRequest(f"Error writing the key: {path}: {reason_of(error)}") from None
     print_line(recipient)
-    return exits.OK

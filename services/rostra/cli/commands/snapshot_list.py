@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_json, print_table
 from rostra.common.backup.sources import list_backups
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot list",
         """
@@ -34,7 +33,6 @@ def run(arguments: Sequence[str]) -> int:
         print_table([("Time", "Size", "Sealed", "File"), *rows])
     else:
         complain(f"{options.arguments[0]} has no backups")
-    return exits.OK
 
 
 def _time(time_s: int) -> str:

@@ -7,7 +7,6 @@ from contextlib import ExitStack
 
 import msgspec
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line
@@ -24,7 +23,7 @@ class _Line(msgspec.Struct, rename="pascal"):
     error: str = ""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot restore",
         """
@@ -59,7 +58,6 @@ def run(arguments: Sequence[str]) -> int:
     for warning in restored.warnings:
         complain(f"Warning: {warning}")
     print_line("Restored snapshot")
-    return exits.OK
 
 
 def _follow(answer: Iterable[bytes]) -> Restored:

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO
 
-from rostra.cli import exits
 from rostra.cli.flags import Namespace, Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line, reason_of
@@ -23,7 +22,7 @@ APPENDED = ("version", "dc", "node", "status")
 """What -append-filename can add, in the order in which it does."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot save",
         """
@@ -66,7 +65,7 @@ def run(arguments: Sequence[str]) -> int:
             meta = _verified(unsealed("the snapshot", parts, options.key_file) if is_sealed else parts, reader)
     if meta is None:
         print_line("Saved sealed snapshot. To verify it, give its key to rostra snapshot inspect -key-file")
-        return exits.OK
+        return
     if options.format == "consul" and not reader.is_consuls_format:
         complain("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
     print_line(f"Saved and verified snapshot to index {meta.index}")
@@ -74,7 +73,6 @@ def run(arguments: Sequence[str]) -> int:
         print_line("It is sealed")
     elif options.plain:
         print_line(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
-    return exits.OK
 
 
 def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line
@@ -14,7 +13,7 @@ from rostra.errors import Conflict
 DAYS = 1825
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "tls ca create",
         """
@@ -43,4 +42,3 @@ def run(arguments: Sequence[str]) -> int:
     write_new(key_file, made.key, FOR_OWNER)
     write_new(certificate_file, made.certificate, FOR_ALL)
     print_line(f"==> Saved {certificate_file}\n==> Saved {key_file}")
-    return exits.OK

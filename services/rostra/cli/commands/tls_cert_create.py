@@ -6,7 +6,6 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from rostra.cli import exits
 from rostra.cli.files import FOR_ALL, FOR_OWNER, write_new
 from rostra.cli.flags import Namespace, Parser
 from rostra.cli.output import print_line, reason_of
@@ -20,7 +19,7 @@ WARNING = """==> WARNING: Server Certificates grants authority to become a
     that are not server nodes. Store them as securely as CA keys."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = _parser()
     options = parser.parse(arguments)
     chosen = [kind for kind in KINDS if vars(options)[kind]]
@@ -41,7 +40,6 @@ def run(arguments: Sequence[str]) -> int:
     if options.server:
         print_line(WARNING)
     print_line(f"==> Using {ca_file} and {ca_key_file}\n==> Saved {certificate_file}\n==> Saved {key_file}")
-    return exits.OK
 
 
 def _parser() -> Parser:

@@ -7,13 +7,12 @@ from collections.abc import Sequence
 
 from rostra.agent.config import load
 from rostra.agent.config.effective import as_json, as_text
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_line, print_text
 from rostra.errors import BadRequest
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "validate",
         """
@@ -45,7 +44,6 @@ def run(arguments: Sequence[str]) -> int:
     elif not options.quiet:
         print_text(as_text(loaded))
         print_line("\nConfiguration is valid!")
-    return exits.OK
 
 
 def split_at_dashes(arguments: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:

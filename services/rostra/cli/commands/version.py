@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_json, print_line
 from rostra.version import VERSION
@@ -13,7 +12,7 @@ GOSSIP_PROTOCOL = {"Default": 2, "Min": 2, "Max": 3}
 """The tags ``vsn``, ``vsn_min`` and ``vsn_max`` that a member carries."""
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser("version", "Shows the version of this program. It asks no agent.")
     parser.value("format", "json: for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
@@ -22,4 +21,3 @@ def run(arguments: Sequence[str]) -> int:
     else:
         print_line(f"rostra v{VERSION}")
         print_line("Protocol {Default} spoken by default, understands {Min} to {Max}".format_map(GOSSIP_PROTOCOL))
-    return exits.OK

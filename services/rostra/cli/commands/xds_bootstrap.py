@@ -8,7 +8,6 @@ import socket
 from collections.abc import Sequence
 from typing import Any
 
-from rostra.cli import exits
 from rostra.cli.flags import Parser
 from rostra.cli.output import print_line
 from rostra.errors import BadRequest
@@ -16,7 +15,7 @@ from rostra.errors import BadRequest
 DEFAULT_ADDRESS = "127.0.0.1:8502"
 
 
-def run(arguments: Sequence[str]) -> int:
+def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "xds bootstrap",
         """
@@ -42,7 +41,6 @@ def run(arguments: Sequence[str]) -> int:
     options = parser.parse(arguments)
     credentials = _credentials(options.ca_file, options.client_cert, options.client_key)
     print_line(json.dumps(_bootstrap(options.grpc_addr or [DEFAULT_ADDRESS], options.zone, credentials), indent=2))
-    return exits.OK
 
 
 def _credentials(ca_file: str, certificate: str, key: str) -> dict[str, Any]:
