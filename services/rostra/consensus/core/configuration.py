@@ -101,18 +101,12 @@ class ConfigurationHistory:
     or not (thesis section 4.1). It must return to the previous one if that entry is replaced."""
 
     def __init__(self) -> None:
-        self._indexes: list[int] = [0]
-        self._configurations: list[Configuration] = [Configuration()]
-
-    @property
-    def latest(self) -> Configuration:
+        self.latest = Configuration()
         """The configuration that this server uses."""
-        return self._configurations[-1]
-
-    @property
-    def latest_index(self) -> int:
+        self.latest_index = 0
         """The index of the latest configuration entry; 0 if there is none."""
-        return self._indexes[-1]
+        self._indexes = [self.latest_index]
+        self._configurations = [self.latest]
 
     def at(self, index: int) -> tuple[int, Configuration]:
         """The configuration in force just after ``index``, and its own index."""
@@ -125,6 +119,7 @@ class ConfigurationHistory:
         assert index > self.latest_index
         self._indexes.append(index)
         self._configurations.append(configuration)
+        self.latest_index, self.latest = index, configuration
 
     def truncate(self, from_index: int) -> bool:
         """Removes the configurations from ``from_index`` on. Returns True if there were any."""
@@ -132,6 +127,7 @@ class ConfigurationHistory:
         while self._indexes[-1] >= from_index and len(self._indexes) > 1:
             self._indexes.pop()
             self._configurations.pop()
+        self.latest_index, self.latest = self._indexes[-1], self._configurations[-1]
         return len(self._indexes) < before
 
     def compact(self, to_index: int) -> None:
@@ -145,3 +141,4 @@ class ConfigurationHistory:
         """A snapshot with this configuration has replaced the log."""
         self._indexes = [index]
         self._configurations = [configuration]
+        self.latest_index, self.latest = index, configuration

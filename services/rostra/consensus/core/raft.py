@@ -1276,9 +1276,10 @@ class Core:
             return
         if self.configuration.voters == {self.id}:
             self._reads.round_sent(self._round)
-        rounds = [self._round if voter == self.id else self._progress[voter].acked_round for voter in self.configuration.voters]
-        for context, index in self._reads.confirmed(quorum_value(rounds)):
-            self._answer_read(context, index)
+        if self._reads.awaits_round:
+            rounds = [self._round if voter == self.id else self._progress[voter].acked_round for voter in self.configuration.voters]
+            for context, index in self._reads.confirmed(quorum_value(rounds)):
+                self._answer_read(context, index)
         if not self._reads.awaits_round:
             self._ask_all_at = math.inf
 

@@ -63,7 +63,8 @@ class ExchangeStream(PeerStream[raft_pb2.ExchangeRequest, raft_pb2.ExchangeRespo
     async def send(self, batch: Sequence[Message]) -> None:
         """Sends the messages in order."""
         request = raft_pb2.ExchangeRequest()  # filled in place, because each constructor copies the entries
-        request.batch.messages.extend(map(message_to_proto, batch))
+        for message in batch:
+            message_to_proto(message, request.batch.messages.add())
         await self.write(request)
 
     async def refusal(self) -> RostraError:

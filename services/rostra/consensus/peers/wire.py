@@ -18,9 +18,9 @@ MAX_BATCH_BYTES: Final = 768 * 1024
 the 1 MiB that version 0.2 takes, unless it has a command of level 3."""
 
 
-def message_to_proto(message: Message) -> raft_pb2.RaftMessage:
+def message_to_proto(message: Message, into: raft_pb2.RaftMessage | None = None) -> raft_pb2.RaftMessage:
     """Converts a message. ``SnapshotInstalled`` has no protobuf form, since it is never sent."""
-    to = raft_pb2.RaftMessage()  # filled in place, because each constructor copies its parts
+    to = raft_pb2.RaftMessage() if into is None else into  # filled in place, because each constructor copies its parts
     to.cluster_id, to.term = message.cluster_id, message.term
     sender, receiver = to.sender, to.receiver
     sender.node_id, sender.store_id = message.sender.node_id, message.sender.store_id

@@ -21,7 +21,6 @@ from rostra.common.model.keys import SMALL_COMMAND_BYTES
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.telemetry.clock_check import SERVER_PATIENCE_S, ClockCheck
 from rostra.consensus.core.configuration import Configuration
-from rostra.consensus.core.events import Event
 from rostra.consensus.core.messages import Contradiction, Message
 from rostra.consensus.core.model import ChangeAction, Member, PeerId, ReadMode, Suffrage, Write
 from rostra.consensus.core.raft import Core, Role
@@ -176,11 +175,11 @@ class Consensus:
             self._waiter.set_result(None)
 
     async def _wait(self) -> None:
-        loop = asyncio.get_running_loop()
-        self._arm_timer(loop)
         if self._woken:
             await asyncio.sleep(0)  # lets every task that can run add its input to this turn
         else:
+            loop = asyncio.get_running_loop()
+            self._arm_timer(loop)
             self._waiter = loop.create_future()
             await self._waiter
             self._waiter = None
@@ -189,14 +188,15 @@ class Consensus:
             raise self._failure
 
     def _arm_timer(self, loop: asyncio.AbstractEventLoop) -> None:
-        deadline = min(self.core.deadline, self.state_machines.deadline, self._gathers_until() if self._proposer.is_waiting else math.inf)
+        """Each message of the leader moves a follower's deadline. So a timer stays if it is not late, and covers half of the wait."""
+        deadline = min(self.core.deadline, self.state_machines.deadline, self._gathers_until() if self._proposer.waiting else math.inf)
         if deadline == math.inf:
             return
-        when = loop.time() + max(0.0, deadline - self._clock())
-        if self._timer is None or abs(self._timer.when() - when) > 0.0005:
+        now, wait_s = loop.time(), max(0.0, deadline - self._clock())
+        if self._timer is None or not wait_s / 2 <= self._timer.when() - now <= wait_s + 0.0005:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = loop.call_at(when, self._on_timer)
+            self._timer = loop.call_at(now + wait_s, self._on_timer)
 
     def _gathers_until(self) -> float:
         return self._proposer.gathers_until(0.0 if self._thread is None else self._thread.sync_s)
@@ -224,11 +224,11 @@ class Consensus:
         if self._completed:
             number, self._completed = self._completed, 0
             core.persisted(number, now)
-        if self._proposer.is_waiting and now >= self._gathers_until():
+        if self._proposer.waiting and now >= self._gathers_until():
             self._proposer.append_all(now)
         self._reads.ask(core, self._clock)
-        if now >= core.heartbeat_at:
-            HEARTBEAT_DELAY.observe(now - core.heartbeat_at)
+        if (late_s := now - core.heartbeat_at) >= 0:
+            HEARTBEAT_DELAY.observe(late_s)
         core.tick(now)
         self.state_machines.do_duties(now)
         while (ready := core.ready(now)) is not None:
@@ -250,10 +250,12 @@ class Consensus:
             self.state_machines.send_snapshot(peer, meta)
         for event in ready.events:
             self._elections.record(event, now)
-            self._log(event)
+            count_event(event)
+            report.log_event(log, event, self.core.configuration)
         self._proposer.settle(now)
         self._update_leadership()
-        self._reads.answer(ready.reads)
+        if ready.reads:
+            self._reads.answer(ready.reads)
         self.state_machines.wake()
 
     def _write(self, write: Write, now: float) -> None:
@@ -265,10 +267,6 @@ class Consensus:
             self.core.persisted(write.number, now)
             if write.snapshot is not None or self.state_machines.is_snapshot_due:
                 self.wake()  # as the storage thread does after each write
-
-    def _log(self, event: Event) -> None:
-        count_event(event)
-        report.log_event(log, event, self.core.configuration)
 
     # -- messages ----------------------------------------------------------------------------------------------------
 

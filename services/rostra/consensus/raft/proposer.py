@@ -36,7 +36,8 @@ class Proposer:
     def __init__(self, core: Core, limits: Limits) -> None:
         self._core = core
         self._limits = limits
-        self._waiting: list[_Waiting] = []
+        self.waiting: list[_Waiting] = []
+        """The proposals to append to the log."""
         self._waiting_count = 0
         self._waiting_size = 0
         self._answered_count = 0
@@ -45,14 +46,9 @@ class Proposer:
         self._seen_commit = core.commit_index
         self._seen_term = 0
 
-    @property
-    def is_waiting(self) -> bool:
-        """Whether there are proposals to append to the log."""
-        return bool(self._waiting)
-
     def check(self, commands: Sequence[bytes]) -> int:
         """Returns the size of the commands. Raises ``BadRequest`` if one is too large, and ``Busy`` if too many are waiting."""
-        lengths = [len(command) for command in commands]
+        lengths = list(map(len, commands))
         if not lengths or max(lengths) > self._limits.max_command_bytes:
             raise BadRequest(f"a command may have at most {self._limits.max_command_bytes} bytes", field="data")
         size = sum(lengths)
@@ -65,7 +61,7 @@ class Proposer:
     def add(self, commands: Sequence[bytes], size: int, only_in_term: int, level: int, forwarded_by: str) -> asyncio.Future[list[Outcome]]:
         """Adds the commands to the next turn."""
         future: asyncio.Future[list[Outcome]] = asyncio.get_running_loop().create_future()
-        self._waiting.append(_Waiting(commands, size, only_in_term, level, forwarded_by, future))
+        self.waiting.append(_Waiting(commands, size, only_in_term, level, forwarded_by, future))
         self._waiting_count += len(commands)
         self._waiting_size += size
         return future
@@ -89,9 +85,7 @@ class Proposer:
 
     def append_all(self, now: float) -> None:
         """Appends all waiting proposals to the log, in one batch."""
-        if not self._waiting:
-            return
-        waiting, self._waiting = self._waiting, []
+        waiting, self.waiting = self.waiting, []
         self._waiting_count = self._waiting_size = self._answered_count = 0
         core = self._core
         accepted: list[_Waiting] = []
@@ -102,8 +96,9 @@ class Proposer:
                 accepted.append(one)
         if not accepted:
             return
+        commands = [command for one in accepted for command in one.commands]
         try:
-            first = core.propose([command for one in accepted for command in one.commands], now)
+            first = core.propose(commands, now)
         except RostraError as error:
             for one in accepted:
                 _fail(one.future, error)
@@ -113,9 +108,8 @@ class Proposer:
             first += len(one.commands)
             if one.forwarded_by:  # that server answers its client only when its own log shows the commit
                 core.hurry(one.forwarded_by, first - 1)
-        count = sum([len(one.commands) for one in accepted])
-        RAFT.count("raft.apply", count)
-        RAFT.set("raft.leader.dispatchNumLogs", count)
+        RAFT.count("raft.apply", len(commands))
+        RAFT.set("raft.leader.dispatchNumLogs", len(commands))
 
     def _is_understood(self, one: _Waiting, now: float) -> bool:
         """Whether every server can apply the commands. If not, they are refused."""
@@ -151,9 +145,9 @@ class Proposer:
 
     def give_up(self) -> None:
         """The server stops: refuses or gives up all proposals."""
-        for waiting in self._waiting:
+        for waiting in self.waiting:
             _fail(waiting.future, NotReady("this server is stopping"))
-        self._waiting.clear()
+        self.waiting.clear()
         self._pending.give_up()
 
 

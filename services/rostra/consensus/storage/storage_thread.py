@@ -5,11 +5,10 @@ The core limits the queue: it accepts no more entries while ``Options.max_unstab
 
 from __future__ import annotations
 
-import contextlib
 import threading
 import time
 from collections.abc import Callable
-from queue import Empty, SimpleQueue
+from queue import SimpleQueue
 
 from rostra.consensus.core.model import Write
 from rostra.consensus.storage.storage import StorageFull, Store
@@ -61,23 +60,19 @@ class StorageThread:
 
     def _run(self) -> None:
         try:
-            while (writes := self._take_all()) is not None:
-                if writes and not self._perform(writes):
+            while (first := self._queue.get()) is not None:
+                if not self._perform([first, *self._take_queued()]):
                     return
         except BaseException as error:  # after any error in this thread, the process must end
             self._on_failed(error)
 
-    def _take_all(self) -> list[Write] | None:
-        """All queued writes, at least one. None when the thread must end."""
-        first = self._queue.get()
-        return None if first is None else [first, *self._take_queued()]
-
     def _take_queued(self) -> list[Write]:
         writes = []
-        with contextlib.suppress(Empty):
-            while (write := self._queue.get_nowait()) is not None:
-                writes.append(write)
-            self._queue.put(None)
+        while not self._queue.empty():
+            if (write := self._queue.get()) is None:
+                self._queue.put(None)
+                break
+            writes.append(write)
         return writes
 
     def _perform(self, writes: list[Write]) -> bool:

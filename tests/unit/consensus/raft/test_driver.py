@@ -7,6 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -299,3 +300,16 @@ async def test_a_full_disk_acknowledges_nothing_says_so_and_goes_on_when_there_i
 
 def test_the_full_disk_error_is_not_the_failed_one() -> None:
     assert not issubclass(StorageFull, StorageFailed)
+
+
+@pytest.mark.parametrize(("deadline", "fires_at"), [(999.0, 999.0), (1500.0, 1000.0), (2500.0, 2500.0)])
+async def test_the_timer_moves_only_if_it_would_be_late_or_much_too_early(
+    monkeypatch: pytest.MonkeyPatch, deadline: float, fires_at: float
+) -> None:
+    consensus = Consensus(node_id="n1", store=MemoryStore(), snapshots=MemorySnapshots(), timing=DEVELOPMENT_TIMING, clock=lambda: 0.0)
+    armed = []
+    loop = Mock(time=lambda: 0.0, call_at=lambda when, _: armed.append(when) or Mock(when=lambda: when))
+    for each in (1000.0, deadline):
+        monkeypatch.setattr(type(consensus.core), "deadline", each)
+        consensus._arm_timer(loop)
+    assert armed[-1] == fires_at
