@@ -199,6 +199,8 @@ class CatalogState:
 
     def _do(self, command: Command, moment: Moment) -> None:
         match command:
+            case KeyOperation():
+                write_key(self.store, moment, command)
             case Registration():
                 register(self.store, moment, command)
             case Deregistration():
@@ -211,8 +213,6 @@ class CatalogState:
             case CoordinateUpdate():
                 if (key := fold(command.node)) in self.store.nodes:
                     self.store.set_coordinate(key, command.coordinate)
-            case KeyOperation():
-                write_key(self.store, moment, command)
             case CreateSession(session):
                 create_session(self.store, moment, session)
             case DestroySession(session_id):

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import random
-import secrets
 import time
 from collections.abc import Callable, Sequence
 from typing import Final
@@ -179,7 +179,7 @@ class CommandWriter:
         timeout_s = self._hold_s if timeout_s is None else min(timeout_s, self._hold_s)
         if self._patience_s(self._hold_s) <= 0:
             raise self._not_done()
-        is_named, request_id = bool(request_id), request_id or secrets.token_bytes(REQUEST_ID_BYTES)
+        is_named, request_id = bool(request_id), request_id or os.urandom(REQUEST_ID_BYTES)
         known = self._results().get(request_id)
         if known is not None:
             if trace:
@@ -304,7 +304,7 @@ class CommandWriter:
         turns of the event loop, but only there does consensus record the steps of followed writes."""
         log, first = self._consensus.near_log, batch[0]
         terms = first.only_in_term, first.encoded.level
-        if log is None or any((write.only_in_term, write.encoded.level) != terms for write in batch):
+        if log is None or {(write.only_in_term, write.encoded.level) for write in batch} != {terms}:
             return False
         traces = [write.trace for write in batch]
         if any(traces) and is_recording():
@@ -326,7 +326,8 @@ class CommandWriter:
 
     def _take_outcomes(self, sequences: Sequence[int], outcomes: Sequence[Committed | RostraError]) -> None:
         for sequence, outcome in zip(sequences, outcomes, strict=True):
-            self._take(sequence, outcome if isinstance(outcome, RostraError) else None)
+            if sequence in self._by_sequence:  # most are applied already
+                self._take(sequence, outcome if isinstance(outcome, RostraError) else None)
 
     def _timeout_s(self, batch: Sequence[_Write]) -> float:
         """One timeout for all keeps the batch together in consensus. Each write has its own deadline here."""

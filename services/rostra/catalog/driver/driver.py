@@ -223,14 +223,6 @@ class CatalogDriver:
         """The command of an entry. None if it has none. Raises ``UnknownCommand``."""
         return (self._command_of(entry.data) or _decode(entry)) if entry.data else None
 
-    def _apply_read(self, entry: CommittedEntry, read: ReadCommand | None) -> None:
-        if read is None:
-            self.state.skip(entry.index, entry.term, entry.time_ns)
-            if entry.date_ns is not None:
-                self.state.set_date(entry.date_ns)
-        else:
-            self._apply_command(entry, *read)
-
     def _publish(self) -> None:
         """Publishes what was applied, and then its results. The order matters: a result promises that reads show the write."""
         self.publications.flush()
@@ -239,7 +231,13 @@ class CatalogDriver:
         for request_id, outcome in outcomes:
             self._on_applied(request_id, outcome)
 
-    def _apply_command(self, entry: CommittedEntry, request_id: bytes, command: Command | BadRequest, author: Author) -> None:
+    def _apply_read(self, entry: CommittedEntry, read: ReadCommand | None) -> None:
+        if read is None:
+            self.state.skip(entry.index, entry.term, entry.time_ns)
+            if entry.date_ns is not None:
+                self.state.set_date(entry.date_ns)
+            return
+        request_id, command, author = read
         if isinstance(command, BadRequest):
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
         else:

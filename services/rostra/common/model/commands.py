@@ -140,10 +140,10 @@ class EncodedCommand(Struct, frozen=True, eq=False):
 
 
 def encode_command(command: Command, request_id: bytes) -> EncodedCommand:
-    message = command_to_proto(command, request_id)
+    row, message = _BY_TYPE[type(command)], command_to_proto(command, request_id)
     data = message.SerializeToString()
-    read = command if is_lossless(command) else command_from_proto(message)
-    level = max(level_of(message), _BY_TYPE[type(command)].level_of_values(command))
+    read = command if row.is_lossless(command) else command_from_proto(message)
+    level = max(level_of(message), row.level_of_values(command))
     if len(data) > SMALL_VALUE_BYTES and (len(data) > SMALL_COMMAND_BYTES or max(value_sizes(command), default=0) > SMALL_VALUE_BYTES):
         level = max(level, LARGE_LEVEL)
     return EncodedCommand(data, request_id, read, level)

@@ -65,8 +65,9 @@ def find_errors(transaction: Transaction) -> tuple[OperationError, ...]:
 
 def value_sizes(command: object) -> list[int]:
     """The sizes of the values of keys that a command of any type carries."""
-    operations = command.operations if isinstance(command, Transaction) else (command,)
-    return [len(operation.value) for operation in operations if isinstance(operation, KeyOperation)]
+    if isinstance(command, Transaction):
+        return [len(operation.value) for operation in command.operations if isinstance(operation, KeyOperation)]
+    return [len(command.value)] if isinstance(command, KeyOperation) else []
 
 
 def check_value_sizes(command: object, limit: int, server: str) -> None:

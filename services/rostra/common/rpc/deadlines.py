@@ -30,7 +30,8 @@ class Deadlines(Generic[T]):
 
     def add(self, item: T, deadline: float) -> None:
         """Adds an item, or changes its deadline. ``deadline`` is a time of the event loop."""
-        self.discard(item)
+        if item in self._ticks:
+            self.discard(item)
         tick = self._ticks[item] = int(deadline / TICK_S) + 1
         items = self._items.get(tick)
         if items is None:
