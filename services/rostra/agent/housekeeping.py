@@ -11,13 +11,13 @@ import contextlib
 import errno
 import logging
 import os
-import resource
 import time
 from collections.abc import Callable, Mapping
 from typing import Final
 
 from prometheus_client import Gauge, Histogram
 
+from rostra.common.accepting import open_files_limit
 from rostra.common.telemetry.garbage import IDLE, Garbage
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
 
@@ -76,9 +76,8 @@ async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
             _TASKS.set(len(asyncio.all_tasks()))
         if now - warned_at >= WARN_S and is_at_limit():
             warned_at = now
-            limit, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
             log.warning("the limit of open files is reached: new connections are refused",
-                        extra={"limit": limit, "advice": "raise it: ulimit -n, or LimitNOFILE= of systemd"})  # fmt: skip
+                        extra={"limit": open_files_limit(), "advice": "raise it: ulimit -n, or LimitNOFILE= of systemd"})  # fmt: skip
 
 
 def is_at_limit() -> bool:

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
-import logging.handlers
 import os
 import sys
 import time
@@ -187,7 +186,8 @@ def configure(
             handler.close()
     handlers: list[logging.Handler] = [logging.StreamHandler(sys.stdout)]
     if file:
-        handlers.append(_file_handler(file, rotate_bytes, rotate_duration_s, rotate_max_files))
+        path = Path(file, "rostra.log") if file.endswith("/") or Path(file).is_dir() else Path(file)
+        handlers.append(RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files))
     for handler in handlers:
         handler.setLevel(LEVELS[level])
         handler.setFormatter(JsonFormatter() if as_json else TextFormatter())
@@ -199,14 +199,7 @@ def configure(
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
 
 
-def _file_handler(file: str, rotate_bytes: int, rotate_duration_s: float, rotate_max_files: int) -> logging.Handler:
-    path = Path(file)
-    if file.endswith("/") or path.is_dir():
-        path = path / "rostra.log"
-    return RotatingFile(path, rotate_bytes, rotate_duration_s, rotate_max_files)
-
-
-class RotatingFile(logging.handlers.BaseRotatingHandler):
+class RotatingFile(logging.FileHandler):
     """A log file that is rotated at ``max_bytes`` (0: no limit) or after ``max_age_s``. The old file gets the time added to its name.
 
     ``max_files`` old files are kept: 0 keeps all, -1 none, as in Consul's ``log_rotate_max_files``. If another program such as logrotate
@@ -222,28 +215,27 @@ class RotatingFile(logging.handlers.BaseRotatingHandler):
         self._max_files = max_files
         self._opened_at = time.time()
 
-    def shouldRollover(self, record: logging.LogRecord) -> bool:  # noqa: N802
-        return self._is_due(len(self.format(record)) if self._max_bytes > 0 else 0)
+    def emit(self, record: logging.LogRecord) -> None:
+        try:
+            self.rotate_if_due(len(self.format(record)) if self._max_bytes > 0 else 0)
+            super().emit(record)
+        except Exception:
+            self.handleError(record)
 
     def rotate_if_due(self, size: int) -> None:
-        """What happens before each line of a log, for a program that passes lines to ``write`` itself."""
-        if self._is_due(size):
-            self.doRollover()
+        """Rotates the file if that is due before so many more bytes. Opens a new file if the old one was moved."""
+        if self._was_moved():
+            with contextlib.suppress(OSError):  # no permission to create a file: continue in the old one
+                self._reopen()
+        is_old = self._max_age_s > 0 and time.time() - self._opened_at >= self._max_age_s
+        if is_old or 0 < self._max_bytes <= os.fstat(self._descriptor).st_size + size:
+            self._rotate()
 
     def write(self, data: bytes) -> int:
         """Writes to the file at once. Returns how many bytes were written. Raises ``OSError``."""
         return os.write(self._descriptor, data)
 
-    def _is_due(self, size: int) -> bool:
-        """Whether the file must be rotated before so many more bytes. Opens a new file if the old one was moved."""
-        if self._was_moved():
-            with contextlib.suppress(OSError):  # no permission to create a file: continue in the old one
-                self._reopen()
-        if self._max_age_s > 0 and time.time() - self._opened_at >= self._max_age_s:
-            return True
-        return self._max_bytes > 0 and os.fstat(self._descriptor).st_size + size >= self._max_bytes
-
-    def doRollover(self) -> None:  # noqa: N802
+    def _rotate(self) -> None:
         try:
             self._path.rename(self._path.with_name(f"{self._path.stem}-{time.time_ns()}{self._path.suffix}"))
         except OSError:
