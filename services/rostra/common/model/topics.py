@@ -74,7 +74,7 @@ QUERIES_TOPIC: Final = Topic(TopicKind.QUERIES)
 Value: TypeAlias = Node | ServiceSummary | ServiceInstance | Service | Check | KeyValue | Session | TokenGrants
 
 
-class Entry(Struct, frozen=True):
+class Entry(Struct, frozen=True, gc=False):
     """One entry of a topic. ``index`` is the log index of its last change that this topic shows. ``value`` is None if it was removed."""
 
     key: str

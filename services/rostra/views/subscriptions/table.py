@@ -136,10 +136,7 @@ class Subscriptions:
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
         self.history.reached(near.place)
-        if found is None:
-            found = TopicSubscription(topic, now)
-        else:
-            self._kept.take(topic)
+        found = self._kept.take(topic) or TopicSubscription(topic, now)
         view = found.view
         view.hides = content.hides
         if view.history == self.history.name and found.visible_set == content.visible_set:
