@@ -28,7 +28,7 @@ import math
 import os
 import random
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -57,7 +57,7 @@ from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
 from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
-from rostra.views.topic_resolver import TopicResolver
+from rostra.views.topic_resolver import Found, TopicResolver
 from rostra.views.upstreams import Upstream, Upstreams
 from rostra.views.view import View
 from rostra.views.waiting_readers import WaitingReaders
@@ -167,6 +167,11 @@ class Hub:
         self._subscriptions.forget()
         self.callers.forget_all()
 
+    @cached_property
+    def _loop(self) -> asyncio.AbstractEventLoop:
+        """Kept, because Python 3.11 makes a system call to find it."""
+        return asyncio.get_running_loop()
+
     @property
     def ready(self) -> bool:
         """Whether a catalog has answered."""
@@ -222,7 +227,7 @@ class Hub:
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
         self._activity.use()
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         views: list[View] = []
         for topic in topics:
             source = self._subscriptions.get(topic, now)
@@ -230,14 +235,17 @@ class Hub:
                 source = None if name is topic else self._subscriptions.get(name, now)
                 if source is None:
                     return self._peek_near(name, barrier, now)
-            view, source = (source.view, source) if source is not None else self._resolver.find(topic, now)
+            view, source = (source.view, source) if source is not None else self._find(topic, now)
             if source.loaded and (not self._lacks_write(source, now) if barrier is None else self._subscriptions.covers(barrier, source)):
                 views.append(view)
+        return self._reading(tuple(views), barrier) if len(views) == len(topics) else None
+
+    def _find(self, topic: Topic, now: float) -> Found:
+        """Finds the view of a topic, and has its subscription sent if that is new."""
+        found = self._resolver.find(topic, now)
         if self._subscriptions.has_requests:
             self._watch_driver.wake()
-        if len(views) < len(topics):
-            return None
-        return self._reading(tuple(views), barrier)
+        return found
 
     def _lacks_write(self, source: TopicSubscription, now: float) -> bool:
         """Writes do not wait for a topic that gets a new snapshot. So stale reads of that topic wait instead, and as long."""
@@ -262,7 +270,7 @@ class Hub:
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         if consistency is Consistency.STALE:
             return self.peek(topics) or await self._first(topics, timeout_s)
-        deadline = asyncio.get_running_loop().time() + (self._hold_s if timeout_s is None else timeout_s)
+        deadline = self._loop.time() + (self._hold_s if timeout_s is None else timeout_s)
         if timeout_s is None:
             # The usual path needs no timer: the hold time of the batch applies to this request.
             barrier = self.barrier_at_once(consistency, 1) or await asyncio.shield(self.barrier(consistency))
@@ -325,14 +333,13 @@ class Hub:
         return driver.applied.index >= index
 
     async def _write(self, command: Command, request_id: bytes, timeout_s: float) -> int:
-        clock = asyncio.get_running_loop().time
-        deadline = clock() + timeout_s
+        deadline = self._loop.time() + timeout_s
         if self._near is not None and not self.callers.refusal:
             try:
                 return await self._near.write(command, request_id=request_id, timeout_s=timeout_s)
             except NoLeader:
                 pass  # nothing was done; the stream tries again while there is time
-        return await self._write_driver.write(prepare_write(command, request_id), deadline - clock())
+        return await self._write_driver.write(prepare_write(command, request_id), deadline - self._loop.time())
 
     async def caught_up(self, index: int, *, timeout_s: float) -> bool:
         """Uses a barrier, shared with other reads, because an index alone does not say which topics a write changed. A catalog in this
@@ -347,28 +354,24 @@ class Hub:
         return True
 
     def _find_views(self, topics: Sequence[Topic]) -> tuple[Reading | None, Sequence[TopicSubscription]]:
-        now = asyncio.get_running_loop().time()
-        found = [self._resolver.find(topic, now) for topic in topics]
+        now = self._loop.time()
+        found = [self._find(topic, now) for topic in topics]
         sources = [source for _, source in found]
-        if self._subscriptions.has_requests:
-            self._watch_driver.wake()
-        if not all(source.loaded and not self._lacks_write(source, now) for source in sources):
-            return None, sources
-        return Reading(tuple(view for view, _ in found), self._watch_driver.contact, Consistency.STALE), sources
+        is_whole = all(source.loaded and not self._lacks_write(source, now) for source in sources)
+        return self._reading(tuple(view for view, _ in found), None) if is_whole else None, sources
 
     def _source(self, topic: Topic) -> TopicSubscription:
-        return self._resolver.find(topic, asyncio.get_running_loop().time())[1]
+        return self._resolver.find(topic, self._loop.time())[1]
 
     async def _first(self, topics: Sequence[Topic], timeout_s: float | None) -> Reading:
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
-        loop = asyncio.get_running_loop()
-        if reading := await self._reloaded(topics, loop.time() + longest_s):
+        if reading := await self._reloaded(topics, self._loop.time() + longest_s):
             return reading
         if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
             longest_s = max(longest_s, self._hold_s)  # they may be large, or wait behind thousands of others
-        deadline = loop.time() + longest_s
+        deadline = self._loop.time() + longest_s
         limit = self._hold(topics, deadline) if timeout_s is None else asyncio.timeout_at(deadline)
         with Pins() as pins:
             try:
@@ -377,7 +380,7 @@ class Hub:
             except TimeoutError:
                 if any(source.parts is not None and not source.loaded for source in pins):
                     raise NotReady(STILL_RECEIVING) from None
-        return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - loop.time()))
+        return await self.wait(topics, lambda _: True, timeout_s=max(0.0, deadline - self._loop.time()))
 
     def _hold(self, topics: Sequence[Topic], deadline: float) -> Limit:
         """The time limit of a read whose caller has set none."""
@@ -386,7 +389,7 @@ class Hub:
 
     def _steps_in_line(self, deadline: float) -> Iterator[float]:
         """The time until the deadline, and more while the read may wait for its turn in a line of subscriptions that moves."""
-        clock, passed = asyncio.get_running_loop().time, self._subscriptions.keys_passed
+        clock, passed = self._loop.time, self._subscriptions.keys_passed
         yield deadline - clock()
         while self._subscriptions.keys_passed > passed and clock() < deadline + MAX_IN_LINE_S:
             passed = self._subscriptions.keys_passed
@@ -394,7 +397,7 @@ class Hub:
 
     async def _reloaded(self, topics: Sequence[Topic], deadline: float) -> Reading | None:
         """Waits for topics that may lack a write of this process. Returns None if there are none, or if others are missing."""
-        now = asyncio.get_running_loop().time()
+        now = self._loop.time()
         sources = (self._subscriptions.get(self._resolver.name_of(topic) or topic, now) for topic in topics)
         behind = [source for source in sources if source is not None and self._lacks_write(source, now)]
         if not behind:
@@ -432,7 +435,7 @@ class Hub:
         the barrier is of another stream."""
         subscriptions = self._subscriptions
         since = subscriptions.position()
-        asked = pins.add(subscriptions.ask(name, asyncio.get_running_loop().time()))
+        asked = pins.add(subscriptions.ask(name, self._loop.time()))
         try:
             await self._watch_driver.live(asked)
         except asyncio.CancelledError:
@@ -444,7 +447,7 @@ class Hub:
 
     async def _ask_or_recall(self, name: Topic, timeout_s: float | None) -> Reading | None:
         """``_ask`` for a stale read. If no server answers, returns the kept view, or raises ``NotReady``."""
-        loop, driver = asyncio.get_running_loop(), self._failover_driver
+        loop, driver = self._loop, self._failover_driver
         began = loop.time()
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
@@ -455,10 +458,10 @@ class Hub:
 
         def left_s() -> float:
             """How long it is still worth waiting. A kept answer may be outdated, so it comes only after the other servers were tried."""
-            is_served, is_kept = self.upstream and not self._subscriptions.history.awaited, self._recall(name) is not None
-            if not is_exhausted() or (is_served and (not is_kept or driver.failover.attempts)):
+            is_served = self.upstream and not self._subscriptions.history.awaited
+            if not is_exhausted() or (is_served and (driver.failover.attempts or not self._recall(name))):
                 return end - loop.time()
-            longest_s = RECALL_S[not is_served] if is_kept else FIRST_SNAPSHOT_S
+            longest_s = RECALL_S[not is_served] if self._recall(name) else FIRST_SNAPSHOT_S
             # A server that has just been chosen gets its time too, although it knows no leader.
             return min(end, max(min(began, driver.lost_at or began), driver.failover.moved_at) + longest_s) - loop.time()
 
@@ -474,17 +477,16 @@ class Hub:
                     if reading or not self._subscriptions.history.awaited:
                         return reading
                     is_answered = True  # by a server that lags, whose answer is a kept view
-        reading = self._recall(name) if is_answered or is_exhausted() else None
-        if reading is None:
-            raise NotReady("no catalog has answered yet")
-        return reading
+        if (is_answered or is_exhausted()) and (reading := self._recall(name)):
+            return reading
+        raise NotReady("no catalog has answered yet")
 
     def _recall(self, name: Topic) -> Reading | None:
         """Returns the kept view, with its age. An empty one counts as unknown, because the name may exist by now."""
         kept = self._subscriptions.kept(name)
         if kept is None or kept.kept_at is None or not len(kept.view) or not self._may_still_see(kept):
             return None
-        contact, age_ms = self.contact, round((asyncio.get_running_loop().time() - kept.kept_at) * 1000)
+        contact, age_ms = self.contact, round((self._loop.time() - kept.kept_at) * 1000)
         contact = replace(contact, known_leader=False, last_contact_ms=max(contact.last_contact_ms, age_ms))
         return Reading((kept.view,), contact, Consistency.STALE)
 
@@ -506,5 +508,5 @@ class Hub:
     async def _sweep(self) -> None:
         while True:
             await asyncio.sleep(self._limits.idle_s / 8)
-            self._subscriptions.sweep(asyncio.get_running_loop().time())
+            self._subscriptions.sweep(self._loop.time())
             self._watch_driver.settle()

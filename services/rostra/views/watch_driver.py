@@ -13,6 +13,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Sequence
+from functools import cached_property
 from typing import Any
 
 from msgspec.structs import replace
@@ -118,7 +119,7 @@ class WatchDriver:
         self._coming: dict[TopicSubscription, set[asyncio.Future[None]]] = {}
         self._stopped = False
 
-    @property
+    @cached_property
     def _loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
 
