@@ -36,6 +36,11 @@ def describe(path: str) -> dict[str, str]:
     }
 
 
+def stolen_s() -> float:
+    """The time for which the host of a virtual machine has run others on its cores, for one core."""
+    return float(psutil.cpu_times().steal / (psutil.cpu_count() or 1))
+
+
 def optimisation() -> str:
     """How this Python was optimised. Empty if it was built without profile-guided optimisation."""
     is_debians = "deb_system" in sysconfig.get_scheme_names() and sys.base_prefix == "/usr"

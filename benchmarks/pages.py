@@ -18,7 +18,7 @@ PLOTS: Final = {OPEN: "open.svg", GUARDED: "guarded.svg"}
 MARKED: Final = re.compile(r"(<!-- benchmarks -->\n).*?(<!-- end of benchmarks -->)", re.DOTALL)
 MISSING: Final = "not measured"
 TITLES: Final = {
-    "the mix, warm": "processor time for a request, in a mix of DNS, health, keys and watches",
+    "the mix, warm": "processor time for a request, in a mix of DNS, health, keys and watches, for known names",
     "DNS of 3,000 services, cold": "time for 1,000 DNS questions, for names that were never asked before",
     "DNS of 3,000 services, warm": "time for 1,000 DNS questions, for names that were asked before",
     "client agent: memory": "memory of a client agent",

@@ -19,7 +19,7 @@ import traceback
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -49,8 +49,11 @@ class Run:
     options: argparse.Namespace
     report: pages.Report
     began: float
+    stolen_before_s: float = field(default_factory=machine.stolen_s)
 
     def save(self) -> None:
+        share = (machine.stolen_s() - self.stolen_before_s) / (time.monotonic() - self.began)
+        self.report.about["time that the host gave to other machines"] = f"{100 * share:.0f} %"
         write(self.report, ROOT if self.options.publish else self.options.out)
 
     def say(self, text: str) -> None:
