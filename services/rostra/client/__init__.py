@@ -14,6 +14,7 @@ docs/guides/use/python.md has more.
 ``catalog``     nodes and names of services
 ``health``      instances of services; ``choosing`` chooses one
 ``httpx``       transports that call a service by its name, and need httpx; ``calling`` decides what they repeat
+``httpx2``      the same for httpx2
 ``keys``        keys and values
 ``locks``       locks and elections, with ``sessions``
 ``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;

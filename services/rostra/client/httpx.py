@@ -1,12 +1,12 @@
-"""Transports for httpx, with which the host of a URL is the name of a service::
+"""Transports for httpx and httpx2, with which the host of a URL is the name of a service::
 
-    from rostra.client.httpx import AsyncTransport
+    from rostra.client.httpx import AsyncTransport  # for httpx2: rostra.client.httpx2
 
     http = httpx.AsyncClient(transport=AsyncTransport())
     answer = await http.get("http://shop/colour")
 
 ``calling`` decides which instance gets a request, and what is repeated. The request keeps its ``Host``, so that cookies, redirects and
-certificates belong to the service, not to an instance. Only this module needs httpx.
+certificates belong to the service, not to an instance. This is also the source of ``rostra.client.httpx2``. Each needs only its library.
 """
 
 from __future__ import annotations
@@ -18,11 +18,9 @@ import threading
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 from urllib.request import getproxies, proxy_bypass
 from weakref import WeakSet
-
-import httpx
 
 from rostra.client import portal, sync
 from rostra.client.arguments import checked
@@ -30,6 +28,11 @@ from rostra.client.calling import IDEMPOTENT, Call, Failure, Limits, service_in
 from rostra.client.client import Client
 from rostra.client.errors import ClientError, NotFound
 from rostra.client.values import Instance
+
+if TYPE_CHECKING or __name__ != "rostra.client.httpx2":
+    import httpx
+else:
+    import httpx2 as httpx
 
 __all__ = ["AsyncTransport", "Transport"]
 
@@ -64,6 +67,8 @@ class _Base(Generic[Pool]):
 
     def _call(self, request: httpx.Request) -> Call | None:
         """None if the request is not for a service."""
+        if not isinstance(request, httpx.Request):
+            raise TypeError("a client of httpx needs a transport from rostra.client.httpx, and one of httpx2 from rostra.client.httpx2")
         name = service_in(request.url.host, request.url.port) if request.url.scheme in ("http", "https") else None
         if name is None:
             return None
@@ -120,7 +125,8 @@ class _Base(Generic[Pool]):
 
 class Transport(_Base[httpx.HTTPTransport], httpx.BaseTransport):
     """For ``httpx.Client``. Sends a request for ``http://NAME/`` to a healthy instance of that service, and to another one if that fails
-    and it is safe. Hosts with a dot or a port, and ``localhost``, are reached as usual. It raises only the errors of httpx.
+    and it is safe. Hosts with a dot or a port other than the scheme's, and ``localhost``, are reached as usual. It raises only the
+    errors of httpx.
 
     ``client`` finds the instances, and stays open; by default the environment says where the agent is. ``tries`` is the most instances
     that may see one request. ``wait``: for so long, a request that reaches no instance looks for one. ``avoid``: for so long, others are

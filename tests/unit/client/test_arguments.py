@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from rostra.client import BadSetting, Check, Client, Instance, Service, stream, sync
+from rostra.client import httpx2 as for_httpx2
 from rostra.client.httpx import AsyncTransport, Transport
 
 from .small_agent import SmallAgent, answer
@@ -34,6 +35,8 @@ async def test_every_public_argument_is_checked(client: Client) -> None:
         stream.registered,
         Transport,
         AsyncTransport,
+        for_httpx2.Transport,
+        for_httpx2.AsyncTransport,
         *methods,
     ):
         parameters = {name: each for name, each in inspect.signature(function).parameters.items() if name != "options"}

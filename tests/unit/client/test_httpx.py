@@ -1,17 +1,19 @@
-"""Both transports for httpx, against real sockets."""
+"""Both transports for httpx and for httpx2, against real sockets."""
 
 from __future__ import annotations
 
+import ast
 import asyncio
 import pickle
 import socket
 import ssl
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
+from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
-import httpx
 import pytest
 import uvloop
 
@@ -19,7 +21,6 @@ from rostra.agent.tls.authority import make_authority, make_certificate
 from rostra.agent.tls.material import utc_now
 from rostra.client import BadSetting, Client, Forbidden, NotFound, NotReachable, sync
 from rostra.client.calling import service_in
-from rostra.client.httpx import AsyncTransport, Transport
 from tests.support.waiting import until
 
 from .small_agent import Hangup, Request, SmallAgent, answer, small_agent
@@ -32,10 +33,16 @@ HALF_CHUNKED = b"HTTP/1.1 200 x\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r
 OK = answer(b"whole", By="the last")
 
 
+def transports(httpx: ModuleType) -> ModuleType:
+    """rostra's module for this library."""
+    return import_module(f"rostra.client.{httpx.__name__}")
+
+
 class World:
     """Instances of every service. An earlier one is chosen before a later one, which weighs a million millions less."""
 
-    def __init__(self, agent: SmallAgent, stack: AsyncExitStack, is_async: bool) -> None:
+    def __init__(self, httpx: ModuleType, agent: SmallAgent, stack: AsyncExitStack, is_async: bool) -> None:
+        self.httpx = httpx
         self.agent = agent
         self.catalog = Catalog(agent)
         self.is_async = is_async
@@ -74,15 +81,15 @@ class World:
     def open(self, **options: Any) -> None:
         options = {"verify": False, "wait": 0, **options}
         if self.is_async:
-            self.http = httpx.AsyncClient(transport=AsyncTransport(**options), timeout=None)
+            self.http = self.httpx.AsyncClient(transport=transports(self.httpx).AsyncTransport(**options), timeout=None)
         else:
-            self.http = httpx.Client(transport=Transport(**options), timeout=None)
+            self.http = self.httpx.Client(transport=transports(self.httpx).Transport(**options), timeout=None)
         self._stack.push_async_callback(self.close)
 
     async def close(self) -> None:
         await (self.http.aclose() if self.is_async else asyncio.to_thread(self.http.close))
 
-    async def ask(self, method: str = "GET", url: str = "http://shop/", **options: Any) -> httpx.Response:
+    async def ask(self, method: str = "GET", url: str = "http://shop/", **options: Any) -> Any:
         if self.http is None:
             self.open()
         if self.is_async:
@@ -105,12 +112,19 @@ class World:
         return {"content": async_parts() if self.is_async else parts(), "headers": {"Content-Length": "4"}}
 
 
+@pytest.fixture(params=["httpx", "httpx2"])
+def httpx(request: pytest.FixtureRequest) -> ModuleType:
+    return import_module(request.param)
+
+
 @pytest.fixture(params=["async", "sync"])
-async def world(request: pytest.FixtureRequest, agent: SmallAgent, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
+async def world(
+    httpx: ModuleType, request: pytest.FixtureRequest, agent: SmallAgent, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[World]:
     monkeypatch.setenv("CONSUL_HTTP_ADDR", agent.address)
-    monkeypatch.setattr("rostra.client.httpx.getproxies", dict)
+    monkeypatch.setattr(transports(httpx), "getproxies", dict)
     async with AsyncExitStack() as stack:
-        yield World(agent, stack, request.param == "async")
+        yield World(httpx, agent, stack, request.param == "async")
 
 
 async def never(request: Request) -> bytes:
@@ -123,10 +137,11 @@ async def never(request: Request) -> bytes:
         ("http://shop/a.b", ("shop", "")), ("https://My_Shop-1", ("my_shop-1", "")), ("http://shop.service.consul.", ("shop", "")),
         ("http://v1.2.shop.service.consul", ("shop", "v1.2")), ("http://example.com", None), ("http://shop:8080", None),
         ("http://localhost", None), ("http://127.0.0.1", None), ("http://[::1]", None), ("http://2130706433", None), ("http://shop.", None),
-        ("http://shop.service.consul.example.com", None),
+        ("http://shop.service.consul.example.com", None), ("http://shop:80", ("shop", "")), ("https://shop:443", ("shop", "")),
+        ("https://shop:80", None),
     ],
 )  # fmt: skip
-def test_only_some_hosts_are_services(url: str, name: tuple[str, str] | None) -> None:
+def test_only_some_hosts_are_services(httpx: ModuleType, url: str, name: tuple[str, str] | None) -> None:
     assert service_in(httpx.URL(url).host, httpx.URL(url).port) == name
 
 
@@ -158,7 +173,7 @@ async def test_an_idempotent_request_is_repeated_and_the_instance_avoided(world:
     assert len(failing.requests) == 1
 
 
-async def test_what_may_have_arrived_is_not_repeated_unless_that_is_safe(world: World) -> None:
+async def test_what_may_have_arrived_is_not_repeated_unless_that_is_safe(httpx: ModuleType, world: World) -> None:
     failing, other = await world.instance(Hangup, HALF, Hangup, answer(status=503), answer(status=500)), await world.instance()
     world.open(avoid=0)
     for method, options in (("POST", {}), ("PATCH", {}), ("PUT", world.once())):
@@ -171,7 +186,7 @@ async def test_what_may_have_arrived_is_not_repeated_unless_that_is_safe(world: 
     assert (len(failing.requests), other.connections["made"]) == (5, 0)
 
 
-async def test_a_request_that_kills_instances_reaches_only_three(world: World) -> None:
+async def test_a_request_that_kills_instances_reaches_only_three(httpx: ModuleType, world: World) -> None:
     shops = [await world.instance(reply) for reply in (Hangup, HALF, Hangup, OK)]
     with pytest.raises(httpx.TransportError):
         await world.ask()
@@ -184,14 +199,14 @@ async def test_the_only_instance_is_asked_again_after_a_stale_connection_but_not
     assert shop.connections["made"] == 2
 
 
-async def test_half_an_answer_is_not_completed_by_one_with_another_status(world: World) -> None:
+async def test_half_an_answer_is_not_completed_by_one_with_another_status(httpx: ModuleType, world: World) -> None:
     await world.instance(HALF)
     await world.instance(answer(status=404))
     with pytest.raises(httpx.TransportError):
         await world.ask("DELETE")
 
 
-async def test_a_timeout_is_repeated_only_at_another_instance(world: World) -> None:
+async def test_a_timeout_is_repeated_only_at_another_instance(httpx: ModuleType, world: World) -> None:
     shops = [await world.instance(), await world.instance()]
     for shop in shops:
         shop.reply = never
@@ -200,9 +215,12 @@ async def test_a_timeout_is_repeated_only_at_another_instance(world: World) -> N
     await until(lambda: [shop.connections["made"] for shop in shops] == [1, 1])
 
 
-async def test_a_stream_is_not_read_ahead_and_not_repeated(agent: SmallAgent, client: Client) -> None:
-    async with AsyncExitStack() as stack, httpx.AsyncClient(transport=AsyncTransport(client, verify=False), timeout=None) as http:
-        world = World(agent, stack, is_async=True)
+async def test_a_stream_is_not_read_ahead_and_not_repeated(httpx: ModuleType, agent: SmallAgent, client: Client) -> None:
+    async with (
+        AsyncExitStack() as stack,
+        httpx.AsyncClient(transport=transports(httpx).AsyncTransport(client, verify=False), timeout=None) as http,
+    ):
+        world = World(httpx, agent, stack, is_async=True)
         shop, other = await world.instance(HALF_CHUNKED.replace(b"half", b"part")), await world.instance(OK)
         async with http.stream("GET", "http://shop/") as response:
             parts = response.aiter_bytes()
@@ -223,7 +241,7 @@ async def test_a_request_waits_for_an_instance(world: World) -> None:
     assert (await asking).text == "whole"
 
 
-async def test_failures_of_discovery_are_errors_of_httpx(world: World) -> None:
+async def test_failures_of_discovery_are_errors_of_httpx(httpx: ModuleType, world: World) -> None:
     with pytest.raises(httpx.ConnectError, match="no healthy instance of shop with the tag v2") as error:
         await world.ask(url="http://v2.shop.service.consul/")
     assert (type(error.value.__cause__), world.agent.requests[0].query["tag"]) == (NotFound, "v2")
@@ -241,10 +259,10 @@ async def test_failures_of_discovery_are_errors_of_httpx(world: World) -> None:
         assert type(error.value.__cause__) is cause
 
 
-async def test_other_hosts_are_reached_as_without_the_transport(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_other_hosts_are_reached_as_without_the_transport(httpx: ModuleType, world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     server = await world.instance(OK, OK, OK, OK)
     assert (await world.ask(url=server.address)).text == "whole"
-    monkeypatch.setattr("rostra.client.httpx.getproxies", lambda: {"http": server.address})
+    monkeypatch.setattr(transports(httpx), "getproxies", lambda: {"http": server.address})
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     await world.ask(url="http://localhost:1/a")
     await world.ask(url=f"{server.address}/b")
@@ -253,7 +271,7 @@ async def test_other_hosts_are_reached_as_without_the_transport(world: World, mo
     assert [request.target for request in server.requests] == ["/", "http://localhost:1/a", "/b", "/c"]
 
 
-async def test_a_certificate_must_have_the_name_of_the_service(world: World, tmp_path: Path) -> None:
+async def test_a_certificate_must_have_the_name_of_the_service(httpx: ModuleType, world: World, tmp_path: Path) -> None:
     authority = make_authority(utc_now(), 1)
     pair = make_certificate(authority, "server", utc_now(), 1, ["shop"])
     (tmp_path / "shop").write_bytes(pair.certificate + pair.key)
@@ -287,9 +305,9 @@ async def test_closing_ends_all_connections(world: World) -> None:
     await until(lambda: shop.connections["open"] == world.agent.connections["open"] == 0)
 
 
-async def test_closing_does_not_repeat_a_request_under_way(agent: SmallAgent, client: Client) -> None:
+async def test_closing_does_not_repeat_a_request_under_way(httpx: ModuleType, agent: SmallAgent, client: Client) -> None:
     async with AsyncExitStack() as stack:
-        world = World(agent, stack, is_async=True)
+        world = World(httpx, agent, stack, is_async=True)
         shop, _ = await world.instance(), await world.instance(OK)
         shop.reply = never
         world.open(client=client)
@@ -300,28 +318,30 @@ async def test_closing_does_not_repeat_a_request_under_way(agent: SmallAgent, cl
             await asking
 
 
-async def test_a_client_of_a_module_serves_one_event_loop_after_the_other(agent: SmallAgent, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_client_of_a_module_serves_one_event_loop_after_the_other(
+    httpx: ModuleType, agent: SmallAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As under Starlette's ``TestClient``."""
-    http = httpx.AsyncClient(transport=AsyncTransport(verify=False), timeout=None)
+    http = httpx.AsyncClient(transport=transports(httpx).AsyncTransport(verify=False), timeout=None)
     monkeypatch.setenv("CONSUL_HTTP_ADDR", agent.address)
     async with AsyncExitStack() as stack, http:
-        await World(agent, stack, is_async=True).instance(OK, OK)
+        await World(httpx, agent, stack, is_async=True).instance(OK, OK)
         for _ in range(2):
             assert (await asyncio.to_thread(asyncio.run, http.get("http://shop/"))).text == "whole"
 
 
-def test_wrong_arguments_are_named() -> None:
+def test_wrong_arguments_are_named(httpx: ModuleType) -> None:
     with pytest.raises(BadSetting, match=r"client: expected rostra\.client\.sync\.Client, not "):
-        Transport(Client())
+        transports(httpx).Transport(Client())
     with pytest.raises(BadSetting, match=r"client: expected rostra\.client\.Client, not "):
-        AsyncTransport(sync.Client())
+        transports(httpx).AsyncTransport(sync.Client())
     with pytest.raises(BadSetting, match="tries: expected at least 1"):
-        Transport(tries=0)
+        transports(httpx).Transport(tries=0)
     with pytest.raises(TypeError, match="verfy"):
-        Transport(verify=False, verfy=False)
+        transports(httpx).Transport(verify=False, verfy=False)
 
 
-async def test_a_connection_that_uvloop_loses_at_once_counts_as_none(agent: SmallAgent) -> None:
+async def test_a_connection_that_uvloop_loses_at_once_counts_as_none(httpx: ModuleType, agent: SmallAgent) -> None:
     """As when an instance is killed while its kernel accepts the connection."""
     lost: list[Any] = []
 
@@ -331,12 +351,43 @@ async def test_a_connection_that_uvloop_loses_at_once_counts_as_none(agent: Smal
             lost[0].abort()
             await asyncio.sleep(0)
 
-    async def post() -> httpx.Response:
-        async with Client(agent.address) as client, httpx.AsyncClient(transport=AsyncTransport(client, verify=False)) as http:
+    async def post() -> Any:
+        async with (
+            Client(agent.address) as client,
+            httpx.AsyncClient(transport=transports(httpx).AsyncTransport(client, verify=False)) as http,
+        ):
             return await http.post("http://shop/", timeout=None, extensions={"trace": lose_the_first})
 
     async with AsyncExitStack() as stack:
-        world = World(agent, stack, is_async=True)
+        world = World(httpx, agent, stack, is_async=True)
         await world.instance()
         await world.instance(OK)
         assert (await asyncio.to_thread(uvloop.run, post())).text == "whole"
+
+
+async def test_a_mount_takes_a_host_without_a_dot_from_the_transport(httpx: ModuleType, agent: SmallAgent, client: Client) -> None:
+    mounts = {"all://nginx": httpx.MockTransport(lambda request: httpx.Response(204))}
+    async with httpx.AsyncClient(transport=transports(httpx).AsyncTransport(client, verify=False), mounts=mounts) as http:
+        assert (await http.get("http://nginx:80/")).status_code == 204
+    assert agent.requests == []
+
+
+@pytest.mark.parametrize("url", ["http://shop/", "http://127.0.0.1:1/"])
+async def test_a_client_of_the_other_library_is_told_which_transport_it_needs(httpx: ModuleType, url: str) -> None:
+    other = import_module("httpx2" if httpx.__name__ == "httpx" else "httpx")
+    advice = r"httpx2 from rostra\.client\.httpx2"
+    with other.Client(transport=transports(httpx).Transport(verify=False)) as http, pytest.raises(TypeError, match=advice):
+        http.get(url)
+    async with other.AsyncClient(transport=transports(httpx).AsyncTransport(verify=False)) as http:
+        with pytest.raises(TypeError, match=advice):
+            await http.get(url)
+
+
+def test_the_declarations_for_httpx2_have_the_arguments_of_the_source() -> None:
+    def arguments(library: str) -> dict[str, str]:
+        module = import_module(f"rostra.client.{library}")
+        classes = [each for each in ast.walk(ast.parse(Path(module.__file__).read_text())) if isinstance(each, ast.ClassDef)]
+        methods = [(each.name, method) for each in classes if each.name in module.__all__ for method in each.body]
+        return {name: ast.unparse(method.args) for name, method in methods if getattr(method, "name", "") == "__init__"}
+
+    assert arguments("httpx2") == arguments("httpx") != {}
