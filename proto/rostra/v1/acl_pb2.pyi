@@ -1638,6 +1638,7 @@ class AclQuestion(_message.Message):
     ACCESS_FIELD_NUMBER: _builtins.int
     NAME_FIELD_NUMBER: _builtins.int
     PREFIX_FIELD_NUMBER: _builtins.int
+    ANY_BELOW_FIELD_NUMBER: _builtins.int
     resource: _builtins.str
     """What is guarded, as policies spell it: "key", "service", "operator"."""
     access: _builtins.str
@@ -1646,6 +1647,8 @@ class AclQuestion(_message.Message):
     """The name. Empty for a resource without names."""
     prefix: _builtins.bool
     """Whether the question is about every name that begins with this one."""
+    any_below: _builtins.bool
+    """Whether access to one name that begins with this one is enough. A server of version 0.3 answers for the name itself."""
     def __init__(
         self,
         *,
@@ -1653,10 +1656,11 @@ class AclQuestion(_message.Message):
         access: _builtins.str = ...,
         name: _builtins.str = ...,
         prefix: _builtins.bool = ...,
+        any_below: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "name", b"name", "prefix", b"prefix", "resource", b"resource"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "any_below", b"any_below", "name", b"name", "prefix", b"prefix", "resource", b"resource"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

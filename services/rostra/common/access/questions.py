@@ -25,33 +25,34 @@ class Verdict(Struct, frozen=True):
 
 
 class Question(Struct, frozen=True):
-    """Is ``level`` granted on this name, or with ``is_prefix`` on every name that begins with it?"""
+    """Is ``level`` granted on this name, with ``is_prefix`` on every name that begins with it, or with ``is_any`` on one of those?"""
 
     resource: Resource
     level: Level
     name: str = ""
     is_prefix: bool = False
+    is_any: bool = False
 
     def ask(self, permissions: Permissions) -> Verdict:
         """For a prefix, the verdict has the lowest level of all names."""
         scope = permissions[self.resource]
-        decision = scope.lowest(self.name) if self.is_prefix else scope.decide(self.name)
+        decision = (scope.highest if self.is_any else scope.lowest if self.is_prefix else scope.decide)(self.name)
         rule, line = ("", 0) if decision.rule is None else (str(decision.rule), decision.rule.line)
         return Verdict(decision.level >= self.level, decision.level, decision.policy, rule, line)
 
 
-def parse_question(resource: str, access: str, name: str = "", *, is_prefix: bool = False) -> Question:
+def parse_question(resource: str, access: str, name: str = "", *, is_prefix: bool = False, is_any: bool = False) -> Question:
     """The question in words, as ``/v1/internal/acl/authorize`` has them. Raises ``BadRequest`` with Consul's texts."""
     try:
         kind = Resource(resource)
     except ValueError:
         raise BadRequest(f'Invalid ACL resource requested: "{resource}"', field="Resource") from None
     word = access.lower()
-    if kind is Resource.KEY and word == "write-prefix":
-        return Question(kind, Level.WRITE, name, is_prefix=True)
+    if kind is Resource.KEY and word in ("write-prefix", "write-any"):  # only rostra has the second
+        return Question(kind, Level.WRITE, name, is_prefix=word == "write-prefix", is_any=word == "write-any")
     for level in kind.levels[1:]:
         if word == level.word:
-            return Question(kind, level, name, is_prefix)
+            return Question(kind, level, name, is_prefix, is_any)
     raise BadRequest(f"Invalid access level for {resource} resource: {access}", field="Access")
 
 

@@ -52,9 +52,9 @@ class Scope:
         """Explains what is granted on every name that begins with ``prefix``."""
         return min(self._decisions[self._below(prefix)], key=attrgetter("level"))
 
-    def highest(self) -> Decision:
-        """Explains what is granted on at least one name."""
-        return max(self._decisions, key=attrgetter("level"))
+    def highest(self, prefix: str = "") -> Decision:
+        """Explains what is granted on at least one name that begins with ``prefix``."""
+        return max(self._decisions[self._below(prefix)], key=attrgetter("level"))
 
     def summary(self, highest: Level) -> tuple[tuple[str, int], ...]:
         """Returns the first name and the level of each range of names. Levels above ``highest`` count as ``highest``. Scopes that decide

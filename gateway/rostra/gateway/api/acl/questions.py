@@ -83,7 +83,7 @@ class QuestionEndpoints(AclSubject):
     """The catalog answers the questions."""
 
     def routes(self, table: Table) -> Sequence[Route]:
-        route = partial(Route, rights=NO_RIGHTS, is_question=True)
+        route = partial(Route, rights=NO_RIGHTS, parameters=("dc",), is_question=True)
         return [
             route("POST", "/v1/internal/acl/authorize", "Answers what the token may do.", self.authorize, body=QuestionBody, is_list=True),
             route("PUT", "/v1/acl/explain", "Explains what a token may do with a request.", partial(self.explain, table), body=ExplainBody),
@@ -97,7 +97,7 @@ class QuestionEndpoints(AclSubject):
             questions = [parse_question(each.resource, each.access, each.segment) for each in asked]
         except BadRequest as error:
             raise HttpError(400, f"Bad request: {error}") from None
-        _, verdicts = await self._acl.explain(questions, "")
+        _, verdicts = await self._asked(request).explain(questions, "")
         answers = [
             AnswerRecord(each.resource, each.segment or UNSET, each.access, verdict.allowed)
             for each, verdict in zip(asked, verdicts, strict=True)
@@ -108,7 +108,7 @@ class QuestionEndpoints(AclSubject):
         """Explains what a token may do with a request. For the token of another one by its accessor ID, acl:read is needed."""
         wish = decode_body(request.body, ExplainBody, DECODING)
         rights = rights_of(table, wish.method.upper(), wish.path, self._settings.node_name, wish.names)
-        accessor_id, verdicts = await self._acl.explain([right.question for right in rights], wish.token)
+        accessor_id, verdicts = await self._asked(request).explain([right.question for right in rights], wish.token)
         decisions = [_decision(right, verdict) for right, verdict in zip(rights, verdicts, strict=True)]
         allowed = is_permitted(rights, [verdict.allowed for verdict in verdicts])
         return self._json(request, ExplanationRecord(accessor_id, allowed, decisions))

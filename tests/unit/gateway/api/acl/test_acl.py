@@ -123,6 +123,16 @@ async def test_the_read_only_policy_is_there_before_and_after_its_first_use(guar
     assert (await made(guarded, "policy", '{"Name":"team/web"}'))["Name"] == "team/web"
 
 
+async def test_a_token_can_ask_whether_it_may_write_any_key_below_a_prefix(guarded: World) -> None:
+    rules = 'key_prefix "a/b/" { policy = "write" } key_prefix "a/b/c/" { policy = "read" } key "d/e" { policy = "write" }'
+    await made(guarded, "policy", json.dumps({"Name": "some", "Rules": rules}))
+    token = await made(guarded, "token", '{"Policies":[{"Name":"some"}]}')
+    expected = {"": True, "a/": True, "a/b/x/": True, "a/b/c/": False, "a/c": False, "d/": True, "d/e/": False, "e": False}
+    questions = json.dumps([{"Resource": "key", "Access": "write-any", "Segment": prefix} for prefix in expected])
+    answers: Any = (await guarded.ask("POST", "/v1/internal/acl/authorize", questions, {"X-Consul-Token": token["SecretID"]})).json
+    assert {answer.get("Segment", ""): answer["Allow"] for answer in answers} == expected
+
+
 async def test_an_expanded_token_has_its_policies_and_roles_but_no_secret_for_a_reader(guarded: World) -> None:
     await made(guarded, "policy", json.dumps({"Name": "look", "Rules": 'acl = "read"'}))
     await made(guarded, "role", '{"Name":"r1","Policies":[{"Name":"look"}]}')
