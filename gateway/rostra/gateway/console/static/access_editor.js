@@ -5,10 +5,10 @@ import { draw, explain, go } from "./app.js";
 import { change, Conflict, difference, review } from "./dialogs.js";
 import { merge } from "./difference.js";
 import { h } from "./dom.js";
-import { copy, curl, select } from "./parts.js";
-import { mayWrite } from "./rights.js";
+import { copy, curl, select, SELF } from "./parts.js";
+import { mayWrite, recordLink } from "./rights.js";
 import { to } from "./routes.js";
-import { get, withQuery, write } from "./server.js";
+import { agent, get, withQuery, write } from "./server.js";
 import { exactly } from "./times.js";
 import { t } from "./words.js";
 
@@ -19,6 +19,8 @@ import { t } from "./words.js";
 /** `problem` is what the server said of the rules. @typedef {{base: AccessRecord, texts: Record<string, string>, problem: string}} Draft */
 
 const MOST_ROWS = 25;
+/** How the IDs of built-in records begin. */
+const BUILT_IN = "00000000-0000-0000-0000-0000000000";
 
 /** Records that are being edited, by kind and ID: they survive a look at another page. @type {Map<string, Draft>} */
 const drafts = new Map();
@@ -36,7 +38,7 @@ export function recordTitle(page, kind, id) {
 export function recordView(page, kind, id) {
   const { answer, failure } = load(page, kind, id);
   if (!answer) return h("p", { class: failure && "notice" }, failure ? explain(failure) : t("live.loading"));
-  if (drafts.has(`${kind} ${answer[KINDS[kind].id]}`)) return editor(page, kind, answer);
+  if (drafts.has(`${kind} ${answer[KINDS[kind].id]}`) && mayWrite(page, "acl")) return editor(page, kind, answer);
   const texts = textsOf(kind, answer);
   const shown = KINDS[kind].fields.filter((field) => !field.only && texts[field.name]);
   return [
@@ -44,7 +46,7 @@ export function recordView(page, kind, id) {
       "div",
       { class: "actions" },
       mayWrite(page, "acl") && change(t("keys.edit"), () => (begin(kind, answer), draw()), { class: "primary" }),
-      mayWrite(page, "acl") && change(t("keys.delete"), () => remove(page, kind, answer), { class: "danger" }),
+      mayDelete(page, answer) && change(t("keys.delete"), () => remove(page, kind, answer), { class: "danger" }),
       copy(page, t("copy.curl"), curl(recordPath(kind, answer[KINDS[kind].id]))),
       kind === "tokens" && h("a", { href: to("acls", { token: answer.AccessorID }) }, t("access.questions")),
     ),
@@ -57,13 +59,19 @@ export function recordView(page, kind, id) {
   ];
 }
 
+/** No token may delete a built-in record, or itself. @param {Page} page @param {AccessRecord} record */
+function mayDelete(page, { ID, AccessorID }) {
+  if (!mayWrite(page, "acl") || (AccessorID ?? ID)?.startsWith(BUILT_IN)) return false;
+  return !AccessorID || ![undefined, AccessorID].includes(page.load(SELF).answer?.AccessorID);
+}
+
 /** @param {Page} page @param {Field} field @param {string} text */
 function valueOf(page, field, text) {
   if (field.isSecret) return secret(page, field.name, text);
   if (field.code) return h("pre", { class: "numbered" }, text.replace(/\n$/, "").split("\n").map((line) => h("span", null, line, "\n")));
   if (field.options) return t(`access.option_${text}`);
   if (!field.names) return h("span", { class: "lines" }, text);
-  return text.split("\n").map((name) => h("a", { class: "tag", href: to(`acls/${field.names}/${encodeURIComponent(name)}`) }, name));
+  return text.split("\n").map((name) => recordLink(page, { class: "tag", href: to(`acls/${field.names}/${encodeURIComponent(name)}`) }, name));
 }
 
 /** Something that is not on the screen until somebody asks for it. @param {Page} page @param {string} name @param {string} text */
@@ -93,6 +101,8 @@ function begin(kind, base) {
 
 /** The fields of a record, or of a new one. @param {Page} page @param {string} kind @param {AccessRecord | null} record */
 export function editor(page, kind, record) {
+  const isWritable = mayWrite(page, "acl");
+  if (!isWritable) return isWritable === false && h("p", { class: "empty" }, t(agent.read_only ? "settings.read_only" : "access.not_writable"));
   const name = `${kind} ${record?.[KINDS[kind].id] ?? ""}`;
   const draft = drafts.get(name) ?? begin(kind, {});
   const fields = KINDS[kind].fields.filter((field) => !record || !field.once);

@@ -3,7 +3,7 @@
 import { explain as inWords } from "./app.js";
 import { h } from "./dom.js";
 import { badge, copy, quoted, select, withoutToken } from "./parts.js";
-import { ask, authorize } from "./rights.js";
+import { ask, authorize, recordLink } from "./rights.js";
 import { to } from "./routes.js";
 import { token } from "./server.js";
 import { t } from "./words.js";
@@ -87,22 +87,23 @@ function answer(page) {
   const [method, path, other] = ["method", "path", "token"].map((name) => query.get(name) ?? "");
   const question = { method, path, token: other };
   const { answer: found, failure } = page.load(`explain ${JSON.stringify(question)}`, {
-    by: (_, signal) => ask("PUT", "/v1/acl/explain", question, signal),
+    by: () => ask(page, "PUT", "/v1/acl/explain", question),
   });
   if (failure) return h("p", { class: "notice", role: "status" }, inWords(failure));
   if (!found) return h("p", null, t("live.loading"));
+  const decisions = found.Decisions.map((/** @type {any} */ needed) => decision(page, needed));
   const command = `rostra acl explain ${other ? `-token-of ${quoted(other)} ` : ""}${method} ${quoted(path)}`;
   return h(
     "div",
     { role: "status" },
     h("p", null, h("b", null, found.Allowed ? badge("passing", t("access.allowed")) : badge("critical", t("access.refused")))),
-    found.Decisions.length ? h("ul", { class: "decisions" }, found.Decisions.map(decision)) : h("p", null, t("access.free")),
+    decisions.length ? h("ul", { class: "decisions" }, decisions) : h("p", null, t("access.free")),
     copy(page, t("copy.command"), command),
   );
 }
 
-/** One right that the request needs, and why the token has it or not. @param {any} needed */
-function decision({ Resource, Name, Access, Allowed, Granted, Policy, Rule, Line, Prefix, Hides }) {
+/** One right that the request needs, and why the token has it or not. @param {Page} page @param {any} needed */
+function decision(page, { Resource, Name, Access, Allowed, Granted, Policy, Rule, Line, Prefix, Hides }) {
   const names = Prefix ? t(Name ? "access.all_with" : "access.all_names", { name: Name }) : Name && t("access.on", { name: Name });
   const missing = Hides ? badge("warning", t("access.hides")) : badge("critical", t("access.missing"));
   return h(
@@ -113,18 +114,18 @@ function decision({ Resource, Name, Access, Allowed, Granted, Policy, Rule, Line
     h("span", { class: "code" }, `${Resource}:${Access}`),
     ` ${names} – `,
     Policy
-      ? [t("access.decides"), " ", policy(Policy), ` ${t("access.line", { line: Line })} `, h("code", null, Rule)]
+      ? [t("access.decides"), " ", policy(page, Policy), ` ${t("access.line", { line: Line })} `, h("code", null, Rule)]
       : t("access.default", { level: Granted }),
   );
 }
 
-/** A link, unless the rules come from an identity or a template: "builtin/service web". @param {string} name */
-const policy = (name) => (/^[\w-]+$/.test(name) ? h("a", { href: to(`acls/policies/${name}`) }, name) : h("b", null, name));
+/** A link, unless the rules come from an identity or a template: "builtin/service web". @param {Page} page @param {string} name */
+const policy = (page, name) => (/^[\w-]+$/.test(name) ? recordLink(page, { href: to(`acls/policies/${name}`) }, name) : h("b", null, name));
 
 /** What the token in use may do with names that have no rule of their own. @param {Page} page */
 function overview(page) {
   const asked = RESOURCES.flatMap((Resource) => LEVELS.map((Access) => ({ Resource, Access })));
-  const { answer: found } = page.load("overview", { by: (_, signal) => authorize(asked, signal) });
+  const { answer: found } = page.load("overview", { by: () => authorize(page, asked) });
   if (!found) return null;
   const cell = (/** @type {string} */ resource, /** @type {string} */ level) => {
     const allowed = found.find((/** @type {any} */ each) => each.Resource === resource && each.Access === level)?.Allow;

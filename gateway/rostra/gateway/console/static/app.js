@@ -213,12 +213,13 @@ function content(page) {
   return [title, h("div", { key: "limits", role: "status" }, oldNotice(page), hiddenNotice(page.data)), view, news(page)];
 }
 
-/** Says why the page may not show the present state; false if it does. @param {Page} page */
-function oldNotice({ failure, lost_ms, lacking, data }) {
+/** Says why the page may not show the present state, or lacks its actions; false otherwise. @param {Page} page */
+function oldNotice({ failure, lost_ms, lacking, data, state }) {
   const notice = (/** @type {string[]} */ ...words) => h("p", { class: "notice" }, words.join(" "));
   if (failure) return notice(t("live.lost", { time: exactly(lost_ms, false) }), explain(failure));
   if (data?.known_leader === false) return notice(t("live.no_leader"));
-  return !!lacking && notice(t("live.part"), explain(lacking));
+  if (lacking) return notice(t("live.part"), explain(lacking));
+  return !!state.rights_failure && notice(t("live.no_rights"), explain(state.rights_failure));
 }
 
 /** A failed request in words. @param {Failure} failure */

@@ -1,33 +1,40 @@
-// What the token may write, so that a page offers only what would succeed. The servers still judge each write.
+// What the token may do, so that a page offers only what would succeed. The servers still judge each request.
 
-import { agent, request } from "./server.js";
+import { h } from "./dom.js";
+import { agent, request, sleep, withQuery } from "./server.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {{question: {Resource: string, Segment: string, Access: string}, allowed?: boolean, isAsked?: boolean}} Right */
 
 /** Of one request. */
 const MOST_QUESTIONS = 64;
+const RETRY_S = 5;
 
-/** Sends a question that needs a body. @param {string} method @param {string} path @param {any} body @param {AbortSignal} [signal] */
-export const ask = async (method, path, body, signal) => (await request(path, { method, body: JSON.stringify(body), signal }, true)).json();
+/** Sends a question to the page's datacenter. @param {Page} page @param {string} method @param {string} path @param {any} body */
+export async function ask({ route: { dc }, stopped: { signal } }, method, path, body) {
+  return (await request(withQuery(path, { dc }), { method, body: JSON.stringify(body), signal }, true)).json();
+}
 
-/** Answers questions about the token in use. @param {object[]} questions @param {AbortSignal} [signal] @returns {Promise<any[]>} */
-export const authorize = (questions, signal) => ask("POST", "/v1/internal/acl/authorize", questions, signal);
+/** Answers questions about the token in use. @param {Page} page @param {object[]} questions @returns {Promise<any[]>} */
+export const authorize = (page, questions) => ask(page, "POST", "/v1/internal/acl/authorize", questions);
+
+/** Whether to offer a write; undefined while that is unknown. @type {typeof may} */
+export const mayWrite = (page, resource, name = "", access = "write") => !agent.read_only && may(page, resource, name, access);
+
+/** A link to a record of access control, or only its name if the token may not read it. @param {Page} page @param {Record<string, any>} props @param {string} name */
+export const recordLink = (page, props, name) => may(page, "acl") ? h("a", props, name) : h("span", { class: props.class }, name);
 
 /**
- * Whether to offer a write; undefined while the answer is on its way. If the agent cannot tell, as for another datacenter, it is offered.
+ * Whether the token has a right; undefined while that is unknown.
  * @param {Page} page @param {string} resource @param {string} [name] @param {string} [access] @returns {boolean | undefined}
  */
-export function mayWrite(page, resource, name = "", access = "write") {
-  if (agent.read_only) return false;
-  if (!agent.acl || page.route.dc !== agent.datacenter || (agent.acl_report_only && resource !== "acl")) return true;
+export function may(page, resource, name = "", access = "read") {
+  if (!agent.acl || (agent.acl_report_only && resource !== "acl" && page.route.dc === agent.datacenter)) return true;
   /** @type {Map<string, Right>} */
   const rights = page.state.rights ??= new Map();
   const key = `${resource} ${access} ${name}`;
-  if (!rights.has(key)) {
-    rights.set(key, { question: { Resource: resource, Segment: name, Access: access } });
-    queueMicrotask(() => askNew(page, rights));
-  }
+  if (!rights.has(key)) rights.set(key, { question: { Resource: resource, Segment: name, Access: access } });
+  if (!rights.get(key)?.isAsked) queueMicrotask(() => askNew(page, rights));
   return rights.get(key)?.allowed;
 }
 
@@ -36,7 +43,15 @@ async function askNew(page, rights) {
   const asked = [...rights.values()].filter((right) => !right.isAsked).slice(0, MOST_QUESTIONS);
   if (!asked.length) return;
   for (const right of asked) right.isAsked = true;
-  const answers = await authorize(asked.map((right) => right.question), page.stopped.signal).catch(() => null);
-  asked.forEach((right, at) => (right.allowed = answers?.[at].Allow ?? true));
+  try {
+    const answers = await authorize(page, asked.map((right) => right.question));
+    asked.forEach((right, at) => (right.allowed = answers[at].Allow));
+    page.state.rights_failure = null;
+  } catch (failure) {
+    page.state.rights_failure = failure;
+    page.update();
+    await sleep(RETRY_S, page.stopped.signal);
+    for (const right of asked) right.isAsked = false;
+  }
   page.update();
 }

@@ -57,6 +57,7 @@ const WORDS = {
     "应答的服务器没有 leader。这是它最后已知的状态，可能已过时。",
   ],
   "live.part": ["A part of this page could not be loaded, so it is missing or old.", "本页部分内容加载失败，因此缺失或已过时。"],
+  "live.no_rights": ["No action is offered, because the rights of the token are unknown.", "无法确定令牌的权限，因此不提供任何操作。"],
   "hidden.notice": [
     "This token may not read all {kinds}. Lists, counts and states here leave out what it hides.",
     "此令牌无权读取全部{kinds}。这里的列表、数量和状态不包含被隐藏的内容。",
@@ -323,6 +324,7 @@ const WORDS = {
     "Later logins get no rights from it. Tokens that exist stay as they are.",
     "之后的登录不再从中获得权限，已有令牌不变。",
   ],
+  "access.not_writable": ["This needs a token with acl:write.", "需要具有 acl:write 权限的令牌。"],
   "access.show": ["Show it", "显示"],
   "access.copy": ["Copy", "复制"],
   "access.add": ["Add …", "添加……"],

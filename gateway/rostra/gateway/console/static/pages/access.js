@@ -7,7 +7,7 @@ import { questions } from "../access_questions.js";
 import { change } from "../dialogs.js";
 import { h } from "../dom.js";
 import { copy, curl, filters, table } from "../parts.js";
-import { mayWrite } from "../rights.js";
+import { may, mayWrite } from "../rights.js";
 import { to } from "../routes.js";
 import { agent, withQuery } from "../server.js";
 import { ago, exactly } from "../times.js";
@@ -37,17 +37,17 @@ export default {
     if (!agent.acl) return h("p", { class: "empty" }, t("settings.no_acl"));
     const { kind, id, method } = placeOf(page.route);
     return [
-      menu(kind),
+      menu(page, kind),
       !kind ? questions(page) : id === "create" ? editor(page, kind, null) : id ? recordView(page, kind, id) : records(page, kind, method),
     ];
   },
 };
 
-/** @param {string} chosen */
-function menu(chosen) {
+/** @param {Page} page @param {string} chosen */
+function menu(page, chosen) {
   const link = (/** @type {string} */ kind) =>
     h("a", { href: to(`acls/${kind}`), "aria-current": kind === chosen ? "page" : null }, t(`access.${kind || "questions"}`));
-  return h("nav", { class: "tabs", "aria-label": t("nav.access") }, ["", ...Object.keys(KINDS)].map(link));
+  return h("nav", { class: "tabs", "aria-label": t("nav.access") }, ["", ...(may(page, "acl") ? Object.keys(KINDS) : [])].map(link));
 }
 
 /** @param {Page} page @param {string} kind @param {string} method */

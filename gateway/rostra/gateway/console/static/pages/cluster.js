@@ -3,6 +3,7 @@
 import { explain } from "../app.js";
 import { h } from "../dom.js";
 import { badge, copy, curl, hides, loadStatus, mark, table } from "../parts.js";
+import { may } from "../rights.js";
 import { agent, get } from "../server.js";
 import { since } from "../times.js";
 import { verdictTable } from "../verdicts.js";
@@ -107,7 +108,7 @@ function upkeep(page) {
 function gossipKeys(page, isEncrypted) {
   if (isEncrypted === false) return { state: "passing", text: t("gossip.plain") }; // a choice, as in Status
   const onclick = () => ((page.state.asks_keys = true), page.forget(KEYRING));
-  const button = h("button", { key: "ask", onclick }, t("gossip.ask"));
+  const button = may(page, "keyring") && h("button", { key: "ask", onclick }, t("gossip.ask"));
   const says = (/** @type {string} */ state, /** @type {string} */ text) => ({ state, text: [text, " ", button] });
   if (!page.state.asks_keys) return isEncrypted ? says("passing", t("gossip.encrypted")) : says("unknown", t("gossip.unknown"));
   const { answer, failure } = page.load(KEYRING, { by: keyCounts });

@@ -46,7 +46,10 @@ export default {
  * @param {Page} page @param {string} words @param {(row: any) => void} begin
  */
 function button(page, words, begin) {
-  const cell = (/** @type {any} */ row) => mayWrite(page, "session", row.node ?? row.Node) && change(words, () => begin(row));
+  const cell = (/** @type {any} */ row) => {
+    const node = row.node ?? row.Node; // empty if the token may not even read the session
+    return !!node && mayWrite(page, "session", node) && change(words, () => begin(row));
+  };
   return agent.read_only ? [] : [{ title: t("locks.actions"), class: "tight", cell }];
 }
 
