@@ -41,8 +41,8 @@ export function valueView(page, key) {
   const entry = /** @type {Entry | null | undefined} */ (page.state.entry);
   const isWritable = mayWrite(page, "key", key);
   if (entry === undefined) return h("p", failure && { class: "notice" }, failure ? explain(failure) : t("live.loading"));
-  const draft = drafts.get(draftName(page, key)) ??
-    (!entry && isWritable && page.route.query.has("new") ? begin(page, key, null) : undefined);
+  const draft = isWritable &&
+    (drafts.get(draftName(page, key)) ?? (!entry && page.route.query.has("new") ? begin(page, key, null) : undefined));
   return [
     failure && h("p", { class: "notice" }, explain(failure)),
     page.state.old !== undefined && !draft && written(page, key, entry),

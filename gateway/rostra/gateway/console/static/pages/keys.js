@@ -47,17 +47,19 @@ function folder(page, prefix) {
   const { answer, failure } = loadKeys(page, wanted, parameters, { every_s: LOOK_S, by: readNames });
   if (answer) page.state.names = answer;
   const names = /** @type {string[] | undefined} */ (page.state.names);
+  const mayCreate = mayWrite(page, "key", prefix, "write-any");
   return [
     hiddenNotice(sight(page)),
     filters(page, {
       search: t("keys.search"),
       more: [
+        mayCreate &&
         change(t("keys.new"), () => page.ask({ create: query.has("create") ? "" : "1" }), { "aria-expanded": String(query.has("create")) }),
         prefix !== "" && mayWrite(page, "key", prefix, "write-prefix") &&
         change(t("keys.delete_folder"), () => deleteFolder(page, prefix), { class: "danger" }),
       ],
     }),
-    query.has("create") && !agent.read_only && newKey(page, prefix),
+    query.has("create") && mayCreate && newKey(page, prefix),
     failure && h("p", { class: "notice" }, explain(failure)),
     names ? entries(page, prefix, names) : !failure && h("p", null, t("live.loading")),
     copy(page, t("copy.curl"), curl(keyPath(wanted, dc, { keys: "true", separator: "/" }))),
