@@ -4,7 +4,8 @@ Both libraries have the same API, but each accepts only its own classes. So this
 and that source then imports httpx2. Type checkers cannot follow this, and read the declarations instead.
 """
 
-from importlib.util import find_spec
+from importlib.machinery import PathFinder
+from os.path import dirname
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
@@ -22,5 +23,5 @@ if TYPE_CHECKING:
             self, client: Client | None = None, *, tries: int = 3, wait: float = 1.0, avoid: float = 10.0, **options: Any
         ) -> None: ...
 
-else:
-    exec(find_spec("rostra.client.httpx").loader.get_code("rostra.client.httpx"))  # noqa: S102
+else:  # not importlib.util.find_spec: under pytest, its loader has no get_code
+    exec(PathFinder.find_spec("rostra.client.httpx", [dirname(__file__)]).loader.get_code("rostra.client.httpx"))  # noqa: S102
