@@ -14,6 +14,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+import anyio
 import pytest
 import uvloop
 
@@ -341,22 +342,29 @@ def test_wrong_arguments_are_named(httpx: ModuleType) -> None:
         transports(httpx).Transport(verify=False, verfy=False)
 
 
-async def test_a_connection_that_uvloop_loses_at_once_counts_as_none(httpx: ModuleType, agent: SmallAgent) -> None:
+async def test_a_connection_that_uvloop_loses_at_once_counts_as_none(
+    httpx: ModuleType, agent: SmallAgent, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As when an instance is killed while its kernel accepts the connection."""
     lost: list[Any] = []
+    connect = anyio.connect_tcp
 
-    async def lose_the_first(event: str, info: dict[str, Any]) -> None:
-        if event == "connection.connect_tcp.complete" and not lost:
-            lost.append(info["return_value"]._stream._transport)
+    async def lose_the_first(**where: Any) -> Any:
+        stream = await connect(**where)
+        if not lost:
+            lost.append(stream._transport)
             lost[0].abort()
             await asyncio.sleep(0)
+        return stream
+
+    monkeypatch.setattr(anyio, "connect_tcp", lose_the_first)
 
     async def post() -> Any:
         async with (
             Client(agent.address) as client,
             httpx.AsyncClient(transport=transports(httpx).AsyncTransport(client, verify=False)) as http,
         ):
-            return await http.post("http://shop/", timeout=None, extensions={"trace": lose_the_first})
+            return await http.post("http://shop/", timeout=None)
 
     async with AsyncExitStack() as stack:
         world = World(httpx, agent, stack, is_async=True)
