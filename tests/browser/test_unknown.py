@@ -158,7 +158,7 @@ def test_only_writes_that_the_token_may_make_are_offered(visitor: Visitor) -> No
     main = show(visitor, "config", "kv/config/web/limits.json")
     expect(main.get_by_role("button")).to_have_text(["Edit", "Delete …", "Copy as curl"])
     for path in ("kv/jobs/leader", "kv/jobs/", "locks", "nodes/db-1", "services/web/instances/app-1/web-1", "acls/policies"):
-        with visitor.page.expect_response("**/v1/internal/acl/authorize") as asked:
+        with visitor.page.expect_response("**/v1/internal/acl/authorize?*") as asked:
             visitor.open(f"dc1/{path}")
         assert not any(answer["Allow"] for answer in asked.value.json()), path
         visitor.page.get_by_role("combobox", name="Find").fill("web")  # the page is drawn again for the hits
