@@ -71,7 +71,9 @@ function valueOf(page, field, text) {
   if (field.code) return h("pre", { class: "numbered" }, text.replace(/\n$/, "").split("\n").map((line) => h("span", null, line, "\n")));
   if (field.options) return t(`access.option_${text}`);
   if (!field.names) return h("span", { class: "lines" }, text);
-  return text.split("\n").map((name) => recordLink(page, { class: "tag", href: to(`acls/${field.names}/${encodeURIComponent(name)}`) }, name));
+  return text.split("\n").map((name) =>
+    recordLink(page, { class: "tag", href: to(`acls/${field.names}/${encodeURIComponent(name)}`) }, name)
+  );
 }
 
 /** Something that is not on the screen until somebody asks for it. @param {Page} page @param {string} name @param {string} text */
@@ -102,7 +104,9 @@ function begin(kind, base) {
 /** The fields of a record, or of a new one. @param {Page} page @param {string} kind @param {AccessRecord | null} record */
 export function editor(page, kind, record) {
   const isWritable = mayWrite(page, "acl");
-  if (!isWritable) return isWritable === false && h("p", { class: "empty" }, t(agent.read_only ? "settings.read_only" : "access.not_writable"));
+  if (!isWritable) {
+    return isWritable === false && h("p", { class: "empty" }, t(agent.read_only ? "settings.read_only" : "access.not_writable"));
+  }
   const name = `${kind} ${record?.[KINDS[kind].id] ?? ""}`;
   const draft = drafts.get(name) ?? begin(kind, {});
   const fields = KINDS[kind].fields.filter((field) => !record || !field.once);
