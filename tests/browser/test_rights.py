@@ -77,7 +77,8 @@ OFFERS: dict[str, dict[str, str]] = {
 WALKS = {"config": "kv|locks", "web": "instances|nodes|locks"}
 """Tokens that may write a part visit only the pages of that part, to save time."""
 HARMLESS = re.compile(
-    r"Copy .*|Pause|Forget (it|the token)|Show it|Show all.*|Explain|Check a request|Use this token|form: (Explain|Use this token)"
+    r"Copy .*|Pause|Deleted keys|Forget (it|the token)|Show it|Show all.*|Explain|Check a request|Use this token"
+    r"|form: (Explain|Use this token)"
 )
 """These need no right. Nor do filters, which are in a search form or have ``aria-pressed``."""
 
@@ -170,7 +171,7 @@ def test_each_page_offers_exactly_what_the_token_may_do(visitor: Visitor, town: 
     assert not wrong, "\n".join(wrong)
     if token == "admin":
         pages = Path(rostra.gateway.console.__file__).with_name("static") / "pages"
-        assert {module for module, _ in visits.values()} == {file.stem for file in pages.iterdir()}
+        assert {module for module, _ in visits.values()} == {file.stem for file in pages.iterdir()} - {"login"}  # which only passes on
 
 
 @pytest.mark.parametrize("path", ["dc1/kv/config/web/limits.json", "dc1/acls/policies/web"])
