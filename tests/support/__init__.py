@@ -8,6 +8,7 @@
 ``ports``          free ports
 ``system``         what Linux knows about a process
 ``consul``         starts a real Consul
+``oidc_provider``  starts a real provider of OpenID Connect
 ``connector``      channels without TLS, for roles that run without an agent
 ``gossip``         empties the queues of a gossip core
 ``install-peers``  a script that installs Consul, Serf and etcd
