@@ -184,7 +184,7 @@ class ChangeList:
     def _by(self, author: Author) -> console_pb2.ChangeAuthor | None:
         if self._hides_authors:
             return None
-        by = console_pb2.ChangeAuthor(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor=author.accessor_id)
+        by = console_pb2.ChangeAuthor(kind=common_pb2.AuthorKind.ValueType(author.kind), accessor=author.accessor_id, name=author.name)
         if author.accessor_id:
             token = self._token_of(author.accessor_id)
             by.removed, by.description = token is None, "" if token is None else token.description[:MAX_DESCRIPTION]

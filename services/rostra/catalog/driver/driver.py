@@ -23,7 +23,7 @@ from rostra.catalog.driver.discarded import Discarded
 from rostra.catalog.driver.handover import Handover
 from rostra.catalog.driver.publications import Publications
 from rostra.catalog.driver.replaced_log import is_log_replaced
-from rostra.common.model.authors import UNKNOWN, Author, author_from_proto
+from rostra.common.model.authors import UNKNOWN, Author, author_from_proto, named
 from rostra.common.model.catalog import RestorePart
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
@@ -238,6 +238,8 @@ class CatalogDriver:
                 self.state.set_date(entry.date_ns)
             return
         request_id, command, author = read
+        if author.accessor_id and (token := self.state.store.access.tokens.get(author.accessor_id)) is not None and token.name:
+            author = named(author, token.name)  # now, because the token of a person is gone after some hours
         if isinstance(command, BadRequest):
             applied = self.state.refuse(entry.index, entry.term, entry.time_ns, command, request_id)
         else:

@@ -149,6 +149,7 @@ class AccessControl:
                 return None
             self._permissions[token.links] = permissions
         caller = self._caller_with(token.accessor_id, permissions)
+        caller.name = token.name
         self._callers[secret] = (caller, token.expiration_time_ns)
         return caller
 

@@ -57,11 +57,12 @@ class Change(Struct, frozen=True, omit_defaults=True):
 
 
 class Writer(Struct, frozen=True, omit_defaults=True):
-    """Who writes: the accessor ID of the token, the address of the client, and that of the agent that passed the write on."""
+    """Who writes: the accessor ID and name of the token, the address of the client, and that of the agent that passed the write on."""
 
     accessor_id: str = ANONYMOUS_TOKEN
     address: str = ""
     agent: str = ""
+    name: str = ""
 
 
 def changes(command: Command) -> Iterator[Change]:
@@ -133,7 +134,7 @@ def encode_line(
         "version": "1",
         "type": "WriteEvent",
         "timestamp": _time(began_ns),
-        "auth": {"accessor_id": writer.accessor_id},
+        "auth": {"accessor_id": writer.accessor_id, **({"name": writer.name} if writer.name else {})},
         "request": request,
         "response": response,
     }
@@ -177,7 +178,7 @@ def _access(command: SetAccess | RemoveAccess | BeginAccess | ExpireTokens) -> C
             verb, kind = "create" if create else "set", _kind(kind_of(record).name)
             match record:
                 case Token():
-                    return Change(verb, kind if record.invitation is None else "invitation", id=record.accessor_id)
+                    return Change(verb, kind if record.invitation is None else "invitation", record.name, record.accessor_id)
                 case AuthMethod():
                     return Change(verb, kind, record.name)
                 case BindingRule():

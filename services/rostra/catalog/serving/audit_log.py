@@ -92,7 +92,7 @@ class TaskRecording(Recording):
             self.outcome = CommandOutcome(0, error) if isinstance(error, RostraError) else CLIENT_LEFT
         caller = self._caller or self._audit.caller_now(TOKEN.get())  # a new token may have become known meanwhile
         address, agent = client_addresses()
-        self._audit.end(self._write, self._request_id, Writer(_accessor(caller), address, agent), self._began_ns, self.outcome)
+        self._audit.end(self._write, self._request_id, _writer(caller, address, agent), self._began_ns, self.outcome)
 
 
 class StreamRecording:
@@ -106,7 +106,7 @@ class StreamRecording:
         self._audit = audit
         self._command = command
         self._request_id = request_id
-        self._writer = Writer(_accessor(caller), client, address) if client else Writer(_accessor(caller), address, agent)
+        self._writer = _writer(caller, client, address) if client else _writer(caller, address, agent)
         self._tell = tell
         self._began_ns = audit.clock_ns()
 
@@ -122,6 +122,8 @@ class StreamRecording:
         self._audit.end(self._command, self._request_id, self._writer, self._began_ns, outcome)
 
 
-def _accessor(caller: Caller | None) -> str:
-    """The accessor ID of the caller. While access control is off, everybody is anonymous."""
-    return UNKNOWN_TOKEN if caller is None else caller.accessor_id or ANONYMOUS_TOKEN
+def _writer(caller: Caller | None, address: str, agent: str) -> Writer:
+    """While access control is off, everybody is anonymous."""
+    if caller is None:
+        return Writer(UNKNOWN_TOKEN, address, agent)
+    return Writer(caller.accessor_id or ANONYMOUS_TOKEN, address, agent, caller.name)

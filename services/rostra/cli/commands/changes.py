@@ -135,12 +135,14 @@ def line(row: Row) -> str:
 
 
 def _author(row: Row) -> str:
-    """Who caused it. Empty if the token may not know. An agent of version 0.2 has no field ``by``."""
+    """Who caused it. Empty if the token may not know. An agent of version 0.2 has no field ``by``, one of 0.3 no name."""
     by = row.get("by")
     if not by or not by["kind"]:
         return ""
     note = "deleted" if by["removed"] else json.dumps(first_line(by["description"]), ensure_ascii=False) if by["description"] else ""
     token = f"token {by['accessor']} {note}".rstrip()
+    if name := first_line(by.get("name", "")):
+        token = f"{json.dumps(name, ensure_ascii=False)}, {token}"
     if by["kind"] == "token":
         return f"  [by {token}]"
     return f"  [{AUTHORS.get(by['kind'], 'author unknown')}{f', with {token}' if by['accessor'] else ''}]"

@@ -22,10 +22,12 @@ class Caller:
     everything in the catalog, so a write needs no closer look. ``list_level`` is what it needs on a key to learn its name: ``LIST`` under
     the key list policy, which only the catalog knows."""
 
-    __slots__ = ("accessor_id", "list_level", "may_write_all", "permissions")
+    __slots__ = ("accessor_id", "list_level", "may_write_all", "name", "permissions")
 
     def __init__(self, accessor_id: str, permissions: Permissions, list_level: Level = Level.READ) -> None:
         self.accessor_id = accessor_id
+        self.name = ""
+        """The name of the token, for the audit log. Only the catalog sets it."""
         self.list_level = list_level
         self.permissions = permissions
         self.may_write_all = permissions.writes_catalog
@@ -102,6 +104,7 @@ class JointCaller(Caller):
 
     def __init__(self, token: Caller, further: Caller) -> None:
         super().__init__(token.accessor_id, token.permissions)
+        self.name = token.name
         self._token = token
         self._further = further
 

@@ -7,6 +7,7 @@ from functools import lru_cache
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.access import ANONYMOUS_TOKEN
 from rostra.v1 import command_pb2, common_pb2
@@ -36,11 +37,13 @@ class EarlierCheck(Struct, frozen=True, gc=False):
 
 
 class Author(Struct, frozen=True, gc=False):
-    """``accessor_id`` names the token that the server has judged. With ``ordered``, an agent made that change by order of this author."""
+    """``accessor_id`` names the token that the server has judged. With ``ordered``, an agent made that change by order of this author.
+    ``name`` is that of the token when the command was applied. It is not in the log, because each server finds it in its state."""
 
     kind: AuthorKind
     accessor_id: str = ""
     ordered: EarlierCheck | None = None
+    name: str = ""
 
 
 UNKNOWN: Final = Author(AuthorKind.UNKNOWN)
@@ -55,6 +58,12 @@ def client_author(accessor_id: str, is_agent: bool = False) -> Author:
     """The author of a client's write. ``accessor_id`` is empty without access control. ``is_agent``: an agent syncs its own node."""
     accessor_id = "" if accessor_id == ANONYMOUS_TOKEN else accessor_id
     return Author(AuthorKind.AGENT if is_agent else AuthorKind.TOKEN if accessor_id else AuthorKind.ANONYMOUS, accessor_id)
+
+
+@lru_cache(KEPT)
+def named(author: Author, name: str) -> Author:
+    """The author with the name of its token."""
+    return replace(author, name=name)
 
 
 @lru_cache(KEPT)
