@@ -25,7 +25,7 @@ CORES = {
     "gossip": "wire/* swim/* serf/* core effects",
     "consensus": "core/*",
     "catalog": "store/* core/* acl/writes acl/copies acl/first_token acl/expired_tokens serving/idle_commands "
-    " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/settings "
+    " acl/logins/addresses acl/logins/bindings acl/logins/keys acl/logins/oidc_state acl/logins/settings "
     "acl/logins/web_tokens backup/backup cluster/reconcile cluster/server_health console/change_lists console/finder console/history "
     "console/impact console/locks console/overview console/rows console/window driver/watched_keys driver/publisher streams/watch_stream "
     "serving/key_reads serving/transaction_reads queries/results serving/access_reads "

@@ -541,13 +541,13 @@ class AclAuthMethod(_message.Message):
     name: _builtins.str
     """Unique without regard to case: letters, digits, "-" and "_", at most 128."""
     type: _builtins.str
-    """"jwt" or "kubernetes". It never changes; an update may leave it out."""
+    """"jwt", "kubernetes" or "oidc". It never changes; an update may leave it out."""
     display_name: _builtins.str
     """Free text."""
     description: _builtins.str
     """Free text."""
     max_token_ttl_ns: _builtins.int
-    """How long tokens made by it are valid, 1 minute to 24 hours; 0: until logout."""
+    """How long tokens made by it are valid, 1 minute to 24 hours; 0: until logout, or 8 hours for "oidc"."""
     token_locality: _builtins.str
     """"local", "global" or empty, which means local."""
     config: _builtins.str
@@ -1581,6 +1581,228 @@ class LoginAclResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LoginAclResponse: _TypeAlias = LoginAclResponse  # noqa: Y015
+
+@_typing.final
+class ListOidcMethodsRequest(_message.Message):
+    """ListOidcMethodsRequest asks with which providers a person can log in."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListOidcMethodsRequest: _TypeAlias = ListOidcMethodsRequest  # noqa: Y015
+
+@_typing.final
+class ListOidcMethodsResponse(_message.Message):
+    """ListOidcMethodsResponse has the auth methods of the type "oidc"."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    METHODS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def methods(self) -> _containers.RepeatedCompositeFieldContainer[Global___OidcMethod]:
+        """In order of name."""
+
+    def __init__(
+        self,
+        *,
+        methods: _abc.Iterable[Global___OidcMethod] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["methods", b"methods"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListOidcMethodsResponse: _TypeAlias = ListOidcMethodsResponse  # noqa: Y015
+
+@_typing.final
+class OidcMethod(_message.Message):
+    """OidcMethod is what anybody may know of an auth method of the type "oidc"."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    DISPLAY_NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    """Its name."""
+    display_name: _builtins.str
+    """Its name for people. Empty: it has none."""
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        display_name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["display_name", b"display_name", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___OidcMethod: _TypeAlias = OidcMethod  # noqa: Y015
+
+@_typing.final
+class BeginOidcLoginRequest(_message.Message):
+    """BeginOidcLoginRequest asks where to send the browser."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class MetaEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    AUTH_METHOD_FIELD_NUMBER: _builtins.int
+    REDIRECT_URI_FIELD_NUMBER: _builtins.int
+    CLIENT_NONCE_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    auth_method: _builtins.str
+    """Name of the auth method."""
+    redirect_uri: _builtins.str
+    """Where the provider sends the browser afterwards. It must equal one of AllowedRedirectURIs."""
+    client_nonce: _builtins.str
+    """A random secret of the client, which FinishOidcLogin must repeat. If it is empty, the state and the code are enough to get the token."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    @_builtins.property
+    def meta(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Free text for the description of the new token. The provider can read it."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        auth_method: _builtins.str = ...,
+        redirect_uri: _builtins.str = ...,
+        client_nonce: _builtins.str = ...,
+        meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_method", b"auth_method", "client_nonce", b"client_nonce", "header", b"header", "meta", b"meta", "redirect_uri", b"redirect_uri"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BeginOidcLoginRequest: _TypeAlias = BeginOidcLoginRequest  # noqa: Y015
+
+@_typing.final
+class BeginOidcLoginResponse(_message.Message):
+    """BeginOidcLoginResponse has the address for the browser."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    AUTH_URL_FIELD_NUMBER: _builtins.int
+    auth_url: _builtins.str
+    """An address of the provider. Accept only an answer with the parameter "state" of this address."""
+    def __init__(
+        self,
+        *,
+        auth_url: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_url", b"auth_url"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BeginOidcLoginResponse: _TypeAlias = BeginOidcLoginResponse  # noqa: Y015
+
+@_typing.final
+class FinishOidcLoginRequest(_message.Message):
+    """FinishOidcLoginRequest has the answer of the provider."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    AUTH_METHOD_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    CODE_FIELD_NUMBER: _builtins.int
+    CLIENT_NONCE_FIELD_NUMBER: _builtins.int
+    auth_method: _builtins.str
+    """Name of the auth method."""
+    state: _builtins.str
+    """The parameter "state" of the address at which the browser has ended."""
+    code: _builtins.str
+    """Its parameter "code". It works once."""
+    client_nonce: _builtins.str
+    """The same as in BeginOidcLoginRequest."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Header."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        auth_method: _builtins.str = ...,
+        state: _builtins.str = ...,
+        code: _builtins.str = ...,
+        client_nonce: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_method", b"auth_method", "client_nonce", b"client_nonce", "code", b"code", "header", b"header", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FinishOidcLoginRequest: _TypeAlias = FinishOidcLoginRequest  # noqa: Y015
+
+@_typing.final
+class FinishOidcLoginResponse(_message.Message):
+    """FinishOidcLoginResponse has the new token."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    TOKEN_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def token(self) -> Global___AclToken:
+        """The token with its secret."""
+
+    def __init__(
+        self,
+        *,
+        token: Global___AclToken | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["token", b"token"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FinishOidcLoginResponse: _TypeAlias = FinishOidcLoginResponse  # noqa: Y015
 
 @_typing.final
 class LogoutAclRequest(_message.Message):

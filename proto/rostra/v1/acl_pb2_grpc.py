@@ -100,6 +100,21 @@ class AclServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_acl__pb2.LoginAclRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_acl__pb2.LoginAclResponse.FromString,
                 _registered_method=True)
+        self.ListOidcMethods = channel.unary_unary(
+                '/rostra.v1.AclService/ListOidcMethods',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.ListOidcMethodsRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.ListOidcMethodsResponse.FromString,
+                _registered_method=True)
+        self.BeginOidcLogin = channel.unary_unary(
+                '/rostra.v1.AclService/BeginOidcLogin',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.BeginOidcLoginRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.BeginOidcLoginResponse.FromString,
+                _registered_method=True)
+        self.FinishOidcLogin = channel.unary_unary(
+                '/rostra.v1.AclService/FinishOidcLogin',
+                request_serializer=rostra_dot_v1_dot_acl__pb2.FinishOidcLoginRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_acl__pb2.FinishOidcLoginResponse.FromString,
+                _registered_method=True)
         self.LogoutAcl = channel.unary_unary(
                 '/rostra.v1.AclService/LogoutAcl',
                 request_serializer=rostra_dot_v1_dot_acl__pb2.LogoutAclRequest.SerializeToString,
@@ -206,6 +221,29 @@ class AclServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListOidcMethods(self, request, context):
+        """ListOidcMethods returns the names of the auth methods of the type "oidc". It needs no token.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def BeginOidcLogin(self, request, context):
+        """BeginOidcLogin returns the address at which a person logs in with the provider of an auth method. It stores nothing. It fails with
+        INVALID_ARGUMENT for a redirect URI that the method does not list.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FinishOidcLogin(self, request, context):
+        """FinishOidcLogin makes a token for the code that the provider has sent to the redirect URI. Any server can answer it, within 10 minutes
+        of BeginOidcLogin. It fails like LoginAcl, and with UNAVAILABLE if the provider does not answer.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def LogoutAcl(self, request, context):
         """LogoutAcl removes the token that the call acts for. It fails with PERMISSION_DENIED if the token was not made by a login.
         """
@@ -282,6 +320,21 @@ def add_AclServiceServicer_to_server(servicer, server):
                     servicer.LoginAcl,
                     request_deserializer=rostra_dot_v1_dot_acl__pb2.LoginAclRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_acl__pb2.LoginAclResponse.SerializeToString,
+            ),
+            'ListOidcMethods': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListOidcMethods,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.ListOidcMethodsRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.ListOidcMethodsResponse.SerializeToString,
+            ),
+            'BeginOidcLogin': grpc.unary_unary_rpc_method_handler(
+                    servicer.BeginOidcLogin,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.BeginOidcLoginRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.BeginOidcLoginResponse.SerializeToString,
+            ),
+            'FinishOidcLogin': grpc.unary_unary_rpc_method_handler(
+                    servicer.FinishOidcLogin,
+                    request_deserializer=rostra_dot_v1_dot_acl__pb2.FinishOidcLoginRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_acl__pb2.FinishOidcLoginResponse.SerializeToString,
             ),
             'LogoutAcl': grpc.unary_unary_rpc_method_handler(
                     servicer.LogoutAcl,
@@ -619,6 +672,87 @@ class AclService(object):
             '/rostra.v1.AclService/LoginAcl',
             rostra_dot_v1_dot_acl__pb2.LoginAclRequest.SerializeToString,
             rostra_dot_v1_dot_acl__pb2.LoginAclResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListOidcMethods(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/ListOidcMethods',
+            rostra_dot_v1_dot_acl__pb2.ListOidcMethodsRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.ListOidcMethodsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def BeginOidcLogin(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/BeginOidcLogin',
+            rostra_dot_v1_dot_acl__pb2.BeginOidcLoginRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.BeginOidcLoginResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FinishOidcLogin(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.AclService/FinishOidcLogin',
+            rostra_dot_v1_dot_acl__pb2.FinishOidcLoginRequest.SerializeToString,
+            rostra_dot_v1_dot_acl__pb2.FinishOidcLoginResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -69,6 +69,16 @@ class AclServiceStub:
     """LoginAcl makes a token for the credentials of another system. It fails with PERMISSION_DENIED if they are not valid, or if no binding
     rule matches, and with RESOURCE_EXHAUSTED after too many failures of one client.
     """
+    ListOidcMethods: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ListOidcMethodsRequest, _acl_pb2.ListOidcMethodsResponse]
+    """ListOidcMethods returns the names of the auth methods of the type "oidc". It needs no token."""
+    BeginOidcLogin: _grpc.UnaryUnaryMultiCallable[_acl_pb2.BeginOidcLoginRequest, _acl_pb2.BeginOidcLoginResponse]
+    """BeginOidcLogin returns the address at which a person logs in with the provider of an auth method. It stores nothing. It fails with
+    INVALID_ARGUMENT for a redirect URI that the method does not list.
+    """
+    FinishOidcLogin: _grpc.UnaryUnaryMultiCallable[_acl_pb2.FinishOidcLoginRequest, _acl_pb2.FinishOidcLoginResponse]
+    """FinishOidcLogin makes a token for the code that the provider has sent to the redirect URI. Any server can answer it, within 10 minutes
+    of BeginOidcLogin. It fails like LoginAcl, and with UNAVAILABLE if the provider does not answer.
+    """
     LogoutAcl: _grpc.UnaryUnaryMultiCallable[_acl_pb2.LogoutAclRequest, _acl_pb2.LogoutAclResponse]
     """LogoutAcl removes the token that the call acts for. It fails with PERMISSION_DENIED if the token was not made by a login."""
     ExplainAcl: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ExplainAclRequest, _acl_pb2.ExplainAclResponse]
@@ -114,6 +124,16 @@ class AclServiceAsyncStub(AclServiceStub):
     LoginAcl: _aio.UnaryUnaryMultiCallable[_acl_pb2.LoginAclRequest, _acl_pb2.LoginAclResponse]  # type: ignore[assignment]
     """LoginAcl makes a token for the credentials of another system. It fails with PERMISSION_DENIED if they are not valid, or if no binding
     rule matches, and with RESOURCE_EXHAUSTED after too many failures of one client.
+    """
+    ListOidcMethods: _aio.UnaryUnaryMultiCallable[_acl_pb2.ListOidcMethodsRequest, _acl_pb2.ListOidcMethodsResponse]  # type: ignore[assignment]
+    """ListOidcMethods returns the names of the auth methods of the type "oidc". It needs no token."""
+    BeginOidcLogin: _aio.UnaryUnaryMultiCallable[_acl_pb2.BeginOidcLoginRequest, _acl_pb2.BeginOidcLoginResponse]  # type: ignore[assignment]
+    """BeginOidcLogin returns the address at which a person logs in with the provider of an auth method. It stores nothing. It fails with
+    INVALID_ARGUMENT for a redirect URI that the method does not list.
+    """
+    FinishOidcLogin: _aio.UnaryUnaryMultiCallable[_acl_pb2.FinishOidcLoginRequest, _acl_pb2.FinishOidcLoginResponse]  # type: ignore[assignment]
+    """FinishOidcLogin makes a token for the code that the provider has sent to the redirect URI. Any server can answer it, within 10 minutes
+    of BeginOidcLogin. It fails like LoginAcl, and with UNAVAILABLE if the provider does not answer.
     """
     LogoutAcl: _aio.UnaryUnaryMultiCallable[_acl_pb2.LogoutAclRequest, _acl_pb2.LogoutAclResponse]  # type: ignore[assignment]
     """LogoutAcl removes the token that the call acts for. It fails with PERMISSION_DENIED if the token was not made by a login."""
@@ -229,6 +249,34 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
     ) -> _typing.Union[_acl_pb2.LoginAclResponse, _abc.Awaitable[_acl_pb2.LoginAclResponse]]:
         """LoginAcl makes a token for the credentials of another system. It fails with PERMISSION_DENIED if they are not valid, or if no binding
         rule matches, and with RESOURCE_EXHAUSTED after too many failures of one client.
+        """
+
+    @_abc_1.abstractmethod
+    def ListOidcMethods(
+        self,
+        request: _acl_pb2.ListOidcMethodsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.ListOidcMethodsResponse, _abc.Awaitable[_acl_pb2.ListOidcMethodsResponse]]:
+        """ListOidcMethods returns the names of the auth methods of the type "oidc". It needs no token."""
+
+    @_abc_1.abstractmethod
+    def BeginOidcLogin(
+        self,
+        request: _acl_pb2.BeginOidcLoginRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.BeginOidcLoginResponse, _abc.Awaitable[_acl_pb2.BeginOidcLoginResponse]]:
+        """BeginOidcLogin returns the address at which a person logs in with the provider of an auth method. It stores nothing. It fails with
+        INVALID_ARGUMENT for a redirect URI that the method does not list.
+        """
+
+    @_abc_1.abstractmethod
+    def FinishOidcLogin(
+        self,
+        request: _acl_pb2.FinishOidcLoginRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_acl_pb2.FinishOidcLoginResponse, _abc.Awaitable[_acl_pb2.FinishOidcLoginResponse]]:
+        """FinishOidcLogin makes a token for the code that the provider has sent to the redirect URI. Any server can answer it, within 10 minutes
+        of BeginOidcLogin. It fails like LoginAcl, and with UNAVAILABLE if the provider does not answer.
         """
 
     @_abc_1.abstractmethod

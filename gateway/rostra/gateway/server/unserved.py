@@ -7,7 +7,6 @@ from typing import Final
 from rostra.gateway.http.answer import Answer, text_answer
 
 UNSERVED: Final = {
-    "/v1/acl/oidc": "logins in a browser (OIDC)",
     "/v1/config": "configuration entries",
     "/v1/connect": "the service mesh",
     "/v1/discovery-chain": "the service mesh",

@@ -1,6 +1,6 @@
 """AclService: converts between proto and domain types.
 
-Bootstrap and ``ResolveAclToken`` need no right, all else acl:read or acl:write.
+Bootstrap, logins and ``ResolveAclToken`` need no right, all else acl:read or acl:write.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
@@ -21,7 +21,7 @@ from rostra.catalog.acl.first_token import REPEAT_NS, check_secret, made_token
 from rostra.catalog.acl.leader import AccessLeader
 from rostra.catalog.acl.lists import Filters, list_page
 from rostra.catalog.acl.primary import PrimaryWrites, as_forwarded, in_primary
-from rostra.catalog.acl.writes import AccessWriter
+from rostra.catalog.acl.writes import AccessWriter, describe_login
 from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.members import Members
 from rostra.catalog.core.request_ids import claimed_id
@@ -266,10 +266,28 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def LoginAcl(self, request: acl_pb2.LoginAclRequest, context: Any) -> acl_pb2.LoginAclResponse:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
         method, links = await self._logins.verify(request.auth_method, request.bearer_token, _address_of(context))
-        accessor_id = claimed_id(request.header.request_id or uuid.uuid4().bytes, "login", request.auth_method, request.bearer_token)
-        written = await self._write(self._writer(accessor_id).login(links, method, request.meta), request.header)
-        assert isinstance(written, Token), "a login makes a token"
-        return acl_pb2.LoginAclResponse(token=token_to_proto(written))
+        token = await self._log_in(method, links, request.meta, request.header, request.auth_method, request.bearer_token)
+        return acl_pb2.LoginAclResponse(token=token)
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def ListOidcMethods(self, request: acl_pb2.ListOidcMethodsRequest, context: Any) -> acl_pb2.ListOidcMethodsResponse:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        methods = sorted((each.name, each.display_name) for each in self._tables.auth_methods if each.type == "oidc")
+        return acl_pb2.ListOidcMethodsResponse(methods=[acl_pb2.OidcMethod(name=name, display_name=text) for name, text in methods])
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def BeginOidcLogin(self, request: acl_pb2.BeginOidcLoginRequest, context: Any) -> acl_pb2.BeginOidcLoginResponse:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        describe_login(request.meta)  # refuses a long text before the person logs in
+        url = await self._logins.begin(request.auth_method, request.redirect_uri, request.client_nonce, dict(request.meta))
+        return acl_pb2.BeginOidcLoginResponse(auth_url=url)
+
+    @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
+    async def FinishOidcLogin(self, request: acl_pb2.FinishOidcLoginRequest, context: Any) -> acl_pb2.FinishOidcLoginResponse:
+        await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))
+        credentials = (request.auth_method, request.state, request.code, request.client_nonce)
+        method, links, meta = await self._logins.finish(*credentials, _address_of(context))
+        return acl_pb2.FinishOidcLoginResponse(token=await self._log_in(method, links, meta, request.header, *credentials))
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     @in_primary(acl_pb2_grpc.AclServiceStub)
@@ -357,6 +375,15 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         if header.request_id in self._state.results:  # a leader of version 0.2 would return any token that this ID has made
             return await answer(is_repeated=True)
         return await self._leader.ask(partial(answer, is_repeated=False), there, timeout_s(header))
+
+    async def _log_in(
+        self, method: AuthMethod, links: Token, meta: Mapping[str, str], header: common_pb2.RequestHeader, *credentials: str
+    ) -> acl_pb2.AclToken:
+        """Makes the token for verified credentials."""
+        accessor_id = claimed_id(header.request_id or uuid.uuid4().bytes, "login", *credentials)
+        written = await self._write(self._writer(accessor_id).login(links, method, meta), header)
+        assert isinstance(written, Token), "a login makes a token"
+        return token_to_proto(written)
 
     def _has_expired(self, record: AccessRecord) -> bool:
         """The leader may remove such a token only later (``expired_tokens``)."""

@@ -102,7 +102,7 @@ class AccessWriter:
             self._linked(links),
             accessor_id=self._new_id(),
             secret_id=self._new_secret(),
-            description=_describe(meta),
+            description=describe_login(meta),
             is_local=method.token_locality != "global",  # noqa: S105 (a place, not a secret)
             auth_method=method.name,
             create_time_ns=self._time_ns,
@@ -250,7 +250,7 @@ def _joined(same: Sequence[ServiceIdentity]) -> tuple[str, ...]:
     return tuple(sorted({datacenter for identity in same for datacenter in identity.datacenters}))
 
 
-def _describe(meta: Mapping[str, str]) -> str:
+def describe_login(meta: Mapping[str, str]) -> str:
     """The description of a token that a login makes, with the client's free text."""
     if not meta:
         return "token created via login"

@@ -28,7 +28,7 @@ N = TypeVar("N", Policy, Role)
 
 HIDDEN: Final = "<hidden>"
 """Consul's word for a secret that the caller may not see."""
-SECRET_SETTINGS: Final = frozenset({"ServiceAccountJWT"})
+SECRET_SETTINGS: Final = frozenset({"ServiceAccountJWT", "OIDCClientSecret"})
 """Settings of auth methods that are credentials."""
 LOOKUP_WORDS = {AccessKind.POLICY: "policy", AccessKind.ROLE: "role", AccessKind.TOKEN: "token", AccessKind.BINDING_RULE: "binding rule"}
 """The kinds with a UUID, as errors about it name them."""

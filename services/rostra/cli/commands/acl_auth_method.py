@@ -31,7 +31,7 @@ def run_create(arguments: Sequence[str]) -> int:
         """,
     )
     parser.value("name", "The name of the auth method.", metavar="name")
-    parser.value("type", "What it verifies: jwt or kubernetes.", metavar="type")
+    parser.value("type", "What it verifies: jwt, kubernetes or oidc.", metavar="type")
     _add_content_flags(parser)
     options = parser.parse(arguments)
     method: Object = {"Name": required(options, "name"), "Type": required(options, "type"), **_fields(options)}
@@ -65,7 +65,7 @@ def _add_content_flags(parser: Parser) -> None:
     parser.value("config", "How credentials are verified, in JSON; @FILE reads it from a file, - from standard input.", metavar="json")
     parser.value("description", "What the auth method is for.", metavar="text")
     parser.value("display-name", "The name that a console shows instead.", metavar="name")
-    parser.duration("max-token-ttl", "How long the tokens are valid, 1m to 24h; until they log out if it is not given.")
+    parser.duration("max-token-ttl", "How long the tokens are valid, 1m to 24h. Without it: until they log out, or 8h for the type oidc.")
     parser.value(
         "token-locality", "local: only this datacenter knows the tokens; global: all do.", metavar="locality", choices=("local", "global")
     )

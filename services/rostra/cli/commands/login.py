@@ -24,23 +24,37 @@ def run(arguments: Sequence[str]) -> None:
         this file to other commands with -token-file, and to "rostra logout" when the token is not needed any more.
 
             rostra login -method ci -bearer-token-file job.jwt -token-sink-file token
+
+        With -type oidc, a person logs in with a browser. If the browser is on another machine, it ends at an address that
+        it cannot load: paste this address.
+
+            rostra login -method company -type oidc -token-sink-file token
         """,
     )
     add_server_flags(parser)
     parser.value("bearer-token-file", "The file with the credentials.", metavar="path")
     parser.values("meta", "Kept in the description of the token; may be repeated.", metavar="key=value", convert=key_value)
     parser.value("method", "The auth method that verifies them.", metavar="name")
+    parser.value("oidc-callback-listen-addr", "Where the browser returns to. The default is localhost:8550.", metavar="host:port")
     parser.value("token-sink-file", "The file for the secret ID of the new token. Only its owner can read it.", metavar="path")
-    parser.value("type", "The type of the auth method; not needed.", metavar="type")
+    parser.value("type", "The type of the auth method; needed only for oidc.", metavar="type")
     options = parser.parse(arguments)
-    for name in ("method", "token-sink-file", "bearer-token-file"):
+    for name in ("method", "token-sink-file"):
         required(options, name)
-    body = {"AuthMethod": options.method, "BearerToken": _credentials(options.bearer_token_file), "Meta": dict(options.meta)}
+    if options.type == "oidc" and options.bearer_token_file:
+        raise BadRequest("Cannot use '-bearer-token-file' with '-type=oidc'", field="bearer-token-file")
+    credentials = "" if options.type == "oidc" else _credentials(required(options, "bearer-token-file"))
     # A login needs no token, and the file that it would be read from is often the one that this command creates.
     options.token = options.token_file = ""
     api = Api(options, {**os.environ, "CONSUL_HTTP_TOKEN": "", "CONSUL_HTTP_TOKEN_FILE": ""})
     with replacing(options.token_sink_file) as sink:  # first, so that no token is created that cannot be written down
-        answer = api.ask("POST", "/v1/acl/login", "logging in", body=json.dumps(body).encode())
+        if credentials:
+            path, body = "/v1/acl/login", {"AuthMethod": options.method, "BearerToken": credentials, "Meta": dict(options.meta)}
+        else:
+            from rostra.cli.browser_login import ask_person
+
+            path, body = "/v1/acl/oidc/callback", ask_person(api, options.method, options.oidc_callback_listen_addr, dict(options.meta))
+        answer = api.ask("POST", path, "logging in", body=json.dumps(body).encode())
         sink.write(json.loads(answer.body)["SecretID"].encode())
 
 

@@ -56,7 +56,9 @@ _JWT: Final = {
 }
 _KUBERNETES: Final = {"serviceaccount": Field(FieldKind.RECORD, _part("serviceaccount"), _ACCOUNT)}
 
-LOGIN_BY_TYPE: Final = {"jwt": Schema(_JWT, has_unknowns=True), "kubernetes": Schema(_KUBERNETES, has_unknowns=True)}
+LOGIN_BY_TYPE: Final = {
+    kind: Schema(fields, has_unknowns=True) for kind, fields in (("jwt", _JWT), ("oidc", _JWT), ("kubernetes", _KUBERNETES))
+}
 """The fields that a new rule may select, by the type of its auth method."""
 LOGIN: Final = Schema(_JWT | _KUBERNETES, has_unknowns=True)
 """The fields of any ``Identity``. A stored rule can select those of another type of auth method."""

@@ -29,8 +29,16 @@ CONFIG_KEYS: Final[Mapping[str, Set[str]]] = {
         "BoundAudiences", "ClaimMappings", "ListClaimMappings", "ExpirationLeeway", "NotBeforeLeeway", "ClockSkewLeeway",
     }),
     "kubernetes": frozenset({"Host", "CACert", "ServiceAccountJWT"}),
+    "oidc": frozenset({
+        "OIDCDiscoveryURL", "OIDCDiscoveryCACert", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs", "OIDCScopes", "OIDCACRValues",
+        "JWTSupportedAlgs", "BoundAudiences", "ClaimMappings", "ListClaimMappings", "ClockSkewLeeway",
+    }),
 }  # fmt: skip
 """The types of auth methods, and the keys of their configuration."""
+REQUIRED_KEYS: Final = {
+    "kubernetes": ("Host", "CACert", "ServiceAccountJWT"),
+    "oidc": ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"),
+}
 MAPPINGS: Final = ("ClaimMappings", "ListClaimMappings")
 KEY_SOURCES: Final = ("JWTValidationPubKeys", "JWKSURL", "OIDCDiscoveryURL")
 
@@ -93,6 +101,8 @@ def level_of_record(record: AccessRecord) -> int:
             is_new = not record.origin and any(each.template not in FIRST_TEMPLATES for each in record.templated_policies)
         case BindingRule():
             is_new = "/" in _VARIABLE.sub("", record.bind_name) and record.bind_name not in FIRST_TEMPLATES
+        case AuthMethod(type="oidc"):
+            return 4  # version 0.3 would show its client secret to tokens that may only read
         case AuthMethod():
             is_new = any(value and isinstance(value, list) for value in map(_as_written(record).get, MAPPINGS))
     return 3 if is_new else 1
@@ -203,7 +213,7 @@ def _check_config(kind: str, config: Mapping[str, object]) -> None:
     if kind == "jwt" and sum(bool(config.get(source)) for source in KEY_SOURCES) != 1:
         sources = "'JWTValidationPubKeys', 'JWKSURL', or 'OIDCDiscoveryURL'"
         raise BadRequest(f'Invalid Auth Method: exactly one of {sources} must be set for type "jwt"', field="Config")
-    for required in ("Host", "CACert", "ServiceAccountJWT") if kind == "kubernetes" else ():
+    for required in REQUIRED_KEYS.get(kind, ()):
         if not config.get(required):
             raise BadRequest(f"Invalid Auth Method: Config.{required} is required", field=f"Config.{required}")
 

@@ -115,6 +115,20 @@ class AccessClient(ServerClient):
         request = acl_pb2.LoginAclRequest(auth_method=auth_method, bearer_token=bearer_token, meta=meta or {})
         return token_from_proto((await self._call("LoginAcl", request, Repeat.NEVER)).token)
 
+    async def oidc_methods(self) -> Sequence[tuple[str, str]]:
+        """The name and the display name of each auth method of the type ``oidc``."""
+        return [(each.name, each.display_name) for each in (await self._call("ListOidcMethods", acl_pb2.ListOidcMethodsRequest())).methods]
+
+    async def begin_oidc_login(self, auth_method: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
+        """The address of the provider for the browser. Not repeated, so that an error of the provider is reported at once."""
+        request = acl_pb2.BeginOidcLoginRequest(auth_method=auth_method, redirect_uri=redirect_uri, client_nonce=client_nonce, meta=meta)
+        return str((await self._call("BeginOidcLogin", request, Repeat.NEVER)).auth_url)
+
+    async def finish_oidc_login(self, auth_method: str, state: str, code: str, client_nonce: str) -> Token:
+        """Makes a token for the answer of the provider. Raises ``PermissionDenied`` if that is not valid."""
+        request = acl_pb2.FinishOidcLoginRequest(auth_method=auth_method, state=state, code=code, client_nonce=client_nonce)
+        return token_from_proto((await self._call("FinishOidcLogin", request, Repeat.NEVER)).token)
+
     async def logout(self) -> int:
         """Removes the token that the present task acts for. Returns the log index. Raises ``PermissionDenied`` if no login made
         it."""

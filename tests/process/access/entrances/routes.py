@@ -68,6 +68,9 @@ GET /v1/console/coordinates
 GET /v1/console/watch?list=services
 GET /v1/console/watch?list=cluster
 POST /v1/acl/login {"AuthMethod":"method","BearerToken":"not valid"}
+GET /v1/acl/oidc/methods
+POST /v1/acl/oidc/auth-url {"AuthMethod":"method","RedirectURI":"not valid"}
+POST /v1/acl/oidc/callback {"AuthMethod":"method","State":"not valid","Code":"not valid"}
 POST /v1/internal/acl/authorize [{"Resource":"key","Segment":"mine","Access":"read"}]
 PUT /v1/acl/explain {"Method":"GET","Path":"/v1/kv/mine"}
 GET /v1/acl/templated-policies

@@ -14,7 +14,10 @@ from .expected import FILTERED, LACKING_RIGHT, MAY_NAME, OPEN_TO_AGENTS, OPEN_WI
 from .records import HIDDEN
 
 THREADS: Final = 8
-LOGINS: Final = ("POST /v1/acl/login", "AclService/LoginAcl")
+LOGINS: Final = (
+    "POST /v1/acl/login", "POST /v1/acl/oidc/auth-url", "POST /v1/acl/oidc/callback",
+    "AclService/LoginAcl", "AclService/BeginOidcLogin", "AclService/FinishOidcLogin",
+)  # fmt: skip
 """Their credentials are wrong, so no token makes them succeed."""
 ADMITTED: Final = (
     b"no running agent",

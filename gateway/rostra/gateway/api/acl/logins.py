@@ -1,4 +1,4 @@
-"""``/v1/acl/login`` and ``/v1/acl/logout``: https://developer.hashicorp.com/consul/api-docs/acl#login-to-auth-method
+"""``/v1/acl/login``, ``/v1/acl/logout`` and ``/v1/acl/oidc``: https://developer.hashicorp.com/consul/api-docs/acl#login-to-auth-method
 
 Every failed verification is 403, so that it does not look like a defect of the server. In Consul, most are 500, with the same texts.
 """
@@ -6,7 +6,10 @@ Every failed verification is 403, so that it does not look like a defect of the 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
+
+from msgspec import field
 
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.rpc.failed_logins import FailureLimit
@@ -14,7 +17,7 @@ from rostra.gateway.api.acl.acl import AclSubject
 from rostra.gateway.api.acl.records import acl_record
 from rostra.gateway.api.base.refusals import refused_as_in_consul
 from rostra.gateway.api.base.rights import NO_RIGHTS
-from rostra.gateway.api.base.route import Route
+from rostra.gateway.api.base.route import ANSWERS_JSON, OLD_SERVERS, Route
 from rostra.gateway.api.base.subject import Context
 from rostra.gateway.http.answer import Answer
 from rostra.gateway.http.bodies import Body, decode_body
@@ -34,6 +37,24 @@ class LoginBody(Body):
     meta: dict[str, str] = {}
 
 
+class AuthUrlBody(Body):
+    """``POST /v1/acl/oidc/auth-url``."""
+
+    auth_method: str = ""
+    redirect_uri: str = field(name="RedirectURI", default="")
+    client_nonce: str = ""
+    meta: dict[str, str] = {}
+
+
+class CallbackBody(Body):
+    """``POST /v1/acl/oidc/callback``."""
+
+    auth_method: str = ""
+    state: str = ""
+    code: str = ""
+    client_nonce: str = ""
+
+
 class LoginEndpoints(AclSubject):
     """Limits the failed logins of each address."""
 
@@ -42,10 +63,15 @@ class LoginEndpoints(AclSubject):
         self._failures = FailureLimit(MAX_FAILURES, FAILURES_PER_S)
 
     def routes(self) -> Sequence[Route]:
+        oidc = partial(Route, rights=NO_RIGHTS, parameters=("dc",), answers=ANSWERS_JSON, refusals=OLD_SERVERS)
         return [
             Route("POST", "/v1/acl/login", "Makes a token for the credentials of another system.", self.login, NO_RIGHTS, ("dc",),
                   body=LoginBody),
             Route("POST", "/v1/acl/logout", "Removes a token that a login made.", self.logout, NO_RIGHTS, ("dc",)),
+            oidc("GET", "/v1/acl/oidc/methods", "Lists the names of the auth methods for a login in a browser.", self.oidc_methods),
+            oidc("POST", "/v1/acl/oidc/auth-url", "Returns the address at which a person logs in.", self.auth_url, body=AuthUrlBody,
+                 is_question=True),
+            oidc("POST", "/v1/acl/oidc/callback", "Makes a token for the code of a provider.", self.callback, body=CallbackBody),
         ]  # fmt: skip
 
     async def login(self, request: Request) -> Answer:
@@ -55,6 +81,21 @@ class LoginEndpoints(AclSubject):
         async with self._failures.attempt(request.client, (wish.auth_method, wish.bearer_token)):
             token = await refused_as_in_consul(acl.login(wish.auth_method, wish.bearer_token, wish.meta))
         return self._json(request, acl_record(token))
+
+    async def oidc_methods(self, request: Request) -> Answer:
+        return self._json(request, [{"Name": name, "DisplayName": shown} for name, shown in await self._asked(request).oidc_methods()])
+
+    async def auth_url(self, request: Request) -> Answer:
+        wish = decode_body(request.body, AuthUrlBody, DECODING)
+        url = await self._asked(request).begin_oidc_login(wish.auth_method, wish.redirect_uri, wish.client_nonce, wish.meta)
+        return self._json(request, {"AuthURL": url})
+
+    async def callback(self, request: Request) -> Answer:
+        acl = self._asked(request)
+        wish = decode_body(request.body, CallbackBody, DECODING)
+        credentials = (wish.auth_method, wish.state, wish.code, wish.client_nonce)
+        async with self._failures.attempt(request.client, credentials):
+            return self._json(request, acl_record(await acl.finish_oidc_login(*credentials)))
 
     async def logout(self, request: Request) -> Answer:
         """Removes the token that the request carries."""

@@ -4,6 +4,7 @@
 ``web_tokens``  verifies JSON Web Tokens, and takes names from their claims
 ``keys``        public keys: given ones, and sets of keys; ``key_sets`` fetches these and keeps them fresh
 ``kubernetes``  has the API server verify a token
+``oidc``        the login of a person in a browser; ``oidc_state`` is what the browser carries between its two requests
 ``fetch``       one HTTP request with narrow limits, and its redirects
 ``verifiers``   one verifier for each auth method
 ``bindings``    from a verified identity to the links of a token

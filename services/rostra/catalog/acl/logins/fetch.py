@@ -47,9 +47,16 @@ class Page(Struct, frozen=True):
 
 
 async def fetch(
-    target: Target, authorities: str = "", *, token: str = "", body: bytes | None = None, admit: Callable[[Target], None] = refuse_exposed
+    target: Target,
+    authorities: str = "",
+    *,
+    token: str = "",
+    scheme: str = "Bearer",
+    body: bytes | None = None,
+    body_type: str = "application/json",
+    admit: Callable[[Target], None] = refuse_exposed,
 ) -> Page:
-    """The answer to a GET, or with ``body`` to a POST of JSON, after redirects. Raises ``Unavailable``.
+    """The answer to a GET, or with ``body`` to a POST, after redirects. Raises ``Unavailable``.
 
     ``authorities`` is PEM text of those that may sign the certificate; empty: those of the system. ``admit`` is called before each request,
     and raises ``BadRequest`` to prevent it. ``token`` and ``body`` go only to the origin of ``target``.
@@ -59,7 +66,7 @@ async def fetch(
             for _ in range(MAX_REDIRECTS + 1):
                 admit(target)
                 context = await asyncio.to_thread(_context, authorities) if target.is_tls else None
-                page = await _exchange(target, context, _request(target, token, body))
+                page = await _exchange(target, context, _request(target, token and f"{scheme} {token}", body, body_type))
                 if not page.location or page.status not in (REDIRECTS if body is None else _REDIRECTS_WITH_BODY):
                     return page
                 target = check_next(target, urljoin(target.origin + target.path, page.location).partition("#")[0])
@@ -80,12 +87,12 @@ def _context(authorities: str) -> ssl.SSLContext:
     return client_context(authorities=authorities)
 
 
-def _request(target: Target, token: str, body: bytes | None) -> bytes:
+def _request(target: Target, authorization: str, body: bytes | None, body_type: str) -> bytes:
     headers = {"Host": target.authority, "Accept": ACCEPT, "Accept-Encoding": "identity", "User-Agent": "rostra"}
-    if token:
-        headers["Authorization"] = f"Bearer {token}"
+    if authorization:
+        headers["Authorization"] = authorization
     if body is not None:
-        headers["Content-Type"] = "application/json"
+        headers["Content-Type"] = body_type
     return request_bytes("GET" if body is None else "POST", target.path, headers.items(), body or b"")
 
 

@@ -1,11 +1,11 @@
-"""The keys that the provider of a ``jwt`` method publishes: fetched, kept, and fetched again at a limited rate."""
+"""The keys that the provider of a ``jwt`` or ``oidc`` method publishes: fetched, kept, and fetched again at a limited rate."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
-from typing import Final
+from typing import Any, Final
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, check_url
 from rostra.catalog.acl.logins.fetch import fetch
@@ -32,6 +32,7 @@ class FetchedKeys:
         self._clock = clock
         self._requires_https = requires_https
         self._keys: Sequence[Key] = ()
+        self._description: dict[str, Any] = {}
         self._fetched_at = self._tried_at = float("-inf")
         self._problem = ""
         self._renewal: asyncio.Task[None] | None = None
@@ -40,12 +41,24 @@ class FetchedKeys:
 
     async def known(self, key_id: str) -> Sequence[Key]:
         """The keys that can have signed a token. While one login fetches them again, the others use those that are known."""
-        if self._age_s() <= (FRESH_S if self._renewal is None else KEPT_S):
-            return self._with_id(key_id)
-        return await self.renewed(key_id)
+        await self._keep_fresh()
+        return self._with_id(key_id)
 
     async def renewed(self, key_id: str) -> Sequence[Key]:
         """The same after another fetch, unless there has just been one. Raises ``Unavailable`` if no keys are recent enough."""
+        await self._fetch_again()
+        return self._with_id(key_id)
+
+    async def description(self) -> dict[str, Any]:
+        """What the provider publishes about itself at its discovery URL. It is fetched with the keys."""
+        await self._keep_fresh()
+        return self._description
+
+    async def _keep_fresh(self) -> None:
+        if self._age_s() > (FRESH_S if self._renewal is None else KEPT_S):
+            await self._fetch_again()
+
+    async def _fetch_again(self) -> None:
         if self._renewal is None and abs(self._clock() - self._tried_at) > PAUSE_S:  # the clock can be set back
             # A task of its own, which ends by the time limit of its requests. Otherwise a client could prevent each fetch by hanging up.
             self._renewal = asyncio.create_task(self._renew(), name="logins: fetch keys")
@@ -53,7 +66,6 @@ class FetchedKeys:
             await asyncio.shield(self._renewal)
         if self._age_s() > KEPT_S:
             raise Unavailable(f"the keys of the auth method cannot be fetched: {self._problem}")
-        return self._with_id(key_id)
 
     async def fetch(self) -> Sequence[str]:
         """Fetches the keys now. Returns warnings. Raises ``Unavailable``."""
@@ -81,6 +93,7 @@ class FetchedKeys:
             document = page.json()
             if (named := document.get("issuer")) != issuer:
                 raise Unavailable(f'issuer did not match the issuer returned by provider, expected "{issuer}" got "{str(named)[:200]}"')
+            self._description = document
             return check_next(page.target, str(document.get("jwks_uri")))
         except BadRequest as error:
             raise Unavailable(f"the provider names no usable URL of its keys (jwks_uri): {error}") from None

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Hashable, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
 from typing import Final
 
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
 from rostra.catalog.acl.logins.bindings import Binder
+from rostra.catalog.acl.logins.oidc import OidcVerifier
 from rostra.catalog.acl.logins.verifiers import Verifiers
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.common.filters.logins import Identity
@@ -23,6 +25,8 @@ log = logging.getLogger("rostra.catalog")
 MAX_FAILURES: Final = 100
 FAILURES_PER_S: Final = 20.0
 """Failed logins from one address: so many at once, and then at this rate. It can be an agent, which limits each of its clients itself."""
+OIDC_TTL_NS: Final = 8 * 3600 * 10**9
+"""How long the token of a person is valid without ``MaxTokenTTL``: a working day. People rarely log out."""
 
 
 class Logins:
@@ -38,7 +42,7 @@ class Logins:
     async def check(self, method: AuthMethod) -> Sequence[str]:
         """Checks an auth method before it is written, also with the systems that it names. Returns warnings."""
         warnings = await self._verifiers.of(method).prepare()
-        if method.max_token_ttl_ns:
+        if method.max_token_ttl_ns or method.type == "oidc":
             return warnings
         return [*warnings, f"auth method {method.name} has no MaxTokenTTL: its tokens stay until each client logs out, so they can pile up"]
 
@@ -46,26 +50,53 @@ class Logins:
         """The auth method, and the links and the name of the new token. ``source`` is the address of the client; empty: not limited. Raises
         ``PermissionDenied`` for every failed verification."""
         credentials = "".join(credentials.split())  # as read from a file: a JWT has no white space of its own
-        if not source:
-            return await self._verify(name, credentials)
-        async with self._failures.attempt(source, (name, credentials)):
-            return await self._verify(name, credentials)
+        async with self._attempt(name, credentials, source) as method:
+            return method, await self._bind(method, await self._verifiers.of(method).verify(credentials))
 
-    async def _verify(self, name: str, credentials: str) -> tuple[AuthMethod, Token]:
-        access = self._driver.state.store.access
-        method = access.auth_methods.get(name.lower())
+    async def begin(self, name: str, redirect_uri: str, client_nonce: str, meta: Mapping[str, str]) -> str:
+        """The address at which a person logs in with the provider of an ``oidc`` method."""
+        method = self._method(name)
+        url = await self._oidc(method).begin(method.name, redirect_uri, client_nonce, meta)
+        metrics.OIDC_BEGUN.labels(method.name).inc()
+        return url
+
+    async def finish(self, name: str, state: str, code: str, client_nonce: str, source: str) -> tuple[AuthMethod, Token, Mapping[str, str]]:
+        """``verify`` for the answer of the provider. Also returns the ``meta`` of ``begin``."""
+        async with self._attempt(name, (state, code, client_nonce), source) as method:
+            person = await self._oidc(method).finish(method.name, state, code, client_nonce)
+            try:
+                links = await self._bind(method, person.identity)
+            except PermissionDenied:
+                log.warning("login refused by the binding rules", extra={"method": method.name, "claims": " ".join(person.claim_names)})
+                raise
+        method = replace(method, max_token_ttl_ns=method.max_token_ttl_ns or OIDC_TTL_NS)
+        return method, replace(links, name=links.name or person.name), person.meta
+
+    @asynccontextmanager
+    async def _attempt(self, name: str, credentials: Hashable, source: str) -> AsyncIterator[AuthMethod]:
+        """Surrounds a verification: limits the failures, and counts the outcome."""
+        async with self._failures.attempt(source, (name, credentials)) if source else nullcontext():
+            method, outcome = self._method(name), "failed"
+            try:
+                yield method
+                outcome = "accepted"
+            except PermissionDenied:
+                outcome = "refused"
+                raise
+            finally:
+                metrics.LOGINS.labels(method.name, outcome).inc()
+
+    def _method(self, name: str) -> AuthMethod:
+        method = self._driver.state.store.access.auth_methods.get(name.lower())
         if method is None:
             raise PermissionDenied("ACL not found")
-        outcome = "failed"
-        try:
-            links = await self._bind(method, await self._verifiers.of(method).verify(credentials))
-            outcome = "accepted"
-        except PermissionDenied:
-            outcome = "refused"
-            raise
-        finally:
-            metrics.LOGINS.labels(method.name, outcome).inc()
-        return method, links
+        return method
+
+    def _oidc(self, method: AuthMethod) -> OidcVerifier:
+        """A method of another type looks like an unknown one, because strangers may not learn its name."""
+        if method.type != "oidc" or not isinstance(verifier := self._verifiers.of(method), OidcVerifier):
+            raise PermissionDenied("ACL not found")
+        return verifier
 
     async def _bind(self, method: AuthMethod, identity: Identity) -> Token:
         """What the binding rules of the method give to the identity."""

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.catalog.acl.logins.addresses import check_url, refuse_exposed
 from rostra.common.durations import parse_duration
@@ -48,6 +49,17 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
     token: str
 
 
+class OidcSettings(Struct, frozen=True, kw_only=True):
+    """Settings of the type ``oidc``. ``id_tokens`` has the provider, and says how its ID tokens are verified."""
+
+    id_tokens: JwtSettings
+    client_id: str
+    client_secret: str
+    redirect_uris: Sequence[str]
+    scopes: Sequence[str]
+    acr_values: Sequence[str]
+
+
 def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
     """The settings in the configuration of a ``jwt`` method. Its keys and their presence were checked by ``access_rules``."""
     for authority, url in (("JWKSCACert", "JWKSURL"), ("OIDCDiscoveryCACert", "OIDCDiscoveryURL")):
@@ -73,6 +85,22 @@ def read_jwt_settings(config: Mapping[str, Any]) -> JwtSettings:
         expiration_leeway_s=_leeway(config, "ExpirationLeeway", 150.0),
         not_before_leeway_s=_leeway(config, "NotBeforeLeeway", 150.0),
         clock_skew_s=_leeway(config, "ClockSkewLeeway", 60.0),
+    )
+
+
+def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
+    """The settings in the configuration of an ``oidc`` method."""
+    id_tokens, client_id, redirect_uris = read_jwt_settings(config), _text(config, "OIDCClientID"), _texts(config, "AllowedRedirectURIs")
+    _check(id_tokens.discovery_url, "OIDCDiscoveryURL", has_secrets=True)
+    for uri in redirect_uris:
+        _check(uri, "AllowedRedirectURIs")
+    return OidcSettings(
+        id_tokens=replace(id_tokens, audiences=id_tokens.audiences or (client_id,)),
+        client_id=client_id,
+        client_secret=_text(config, "OIDCClientSecret"),
+        redirect_uris=redirect_uris,
+        scopes=tuple(dict.fromkeys(("openid", *_texts(config, "OIDCScopes")))),
+        acr_values=_texts(config, "OIDCACRValues"),
     )
 
 

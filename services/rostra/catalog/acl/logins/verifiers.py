@@ -10,7 +10,8 @@ from typing import Final, Protocol
 from rostra.catalog.acl.logins.key_sets import FetchedKeys
 from rostra.catalog.acl.logins.keys import Key, read_public_key
 from rostra.catalog.acl.logins.kubernetes import KubernetesVerifier
-from rostra.catalog.acl.logins.settings import JwtSettings, read_jwt_settings
+from rostra.catalog.acl.logins.oidc import OidcVerifier
+from rostra.catalog.acl.logins.settings import JwtSettings, read_jwt_settings, read_oidc_settings
 from rostra.catalog.acl.logins.web_tokens import Claims, check_claims, key_id_of, names_in, read_claims
 from rostra.common.filters.logins import Identity
 from rostra.common.model.access import AuthMethod
@@ -47,6 +48,9 @@ class Verifiers:
             config = config_of(method)
             if method.type == "jwt":
                 self._kept[key] = JwtVerifier(read_jwt_settings(config), self._clock, requires_https=self._requires_https)
+            elif method.type == "oidc":
+                settings = read_oidc_settings(config)
+                self._kept[key] = OidcVerifier(settings, JwtVerifier(settings.id_tokens, self._clock, requires_https=True), self._clock)
             else:
                 self._kept[key] = KubernetesVerifier(config)
         self._kept.move_to_end(key)
@@ -62,34 +66,38 @@ class JwtVerifier:
         self._settings = settings
         self._clock = clock
         self._given = [read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)]
-        self._fetched = FetchedKeys(settings, clock, requires_https=requires_https)
+        self.fetched = FetchedKeys(settings, clock, requires_https=requires_https)
 
     async def prepare(self) -> Sequence[str]:
         if self._given:
             return ()
         name = "JWKSURL" if self._settings.keys_url else "OIDCDiscoveryURL"
         try:
-            return await self._fetched.fetch()
+            return await self.fetched.fetch()
         except Unavailable as error:
             raise BadRequest(f"Invalid Auth Method: error checking {name}: {error}", field=f"Config.{name}") from None
 
     async def verify(self, token: str) -> Identity:
+        return names_in(await self.claims(token), self._settings)
+
+    async def claims(self, token: str) -> Claims:
+        """The claims of a valid token."""
         settings = self._settings
         claims = await self._signed_claims(token)
         if settings.discovery_url and claims.get("iss") != settings.discovery_url:
             raise PermissionDenied(f'error validating signature: token issued by a different provider, expected "{settings.discovery_url}"')
         check_claims(claims, settings, self._clock(), needs_expiration=bool(settings.discovery_url))
-        return names_in(claims, settings)
+        return claims
 
     async def _signed_claims(self, token: str) -> Claims:
         key_id = key_id_of(token)
         if self._given:
             return await self._read(token, self._given)
-        keys = await self._fetched.known(key_id)
+        keys = await self.fetched.known(key_id)
         try:
             return await self._read(token, keys)
         except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
-            renewed = await self._fetched.renewed(key_id)
+            renewed = await self.fetched.renewed(key_id)
             if renewed == keys:
                 raise
         return await self._read(token, renewed)

@@ -71,6 +71,14 @@ def names_in(claims: Claims, settings: JwtSettings) -> Identity:
     return {"value": _mapped(claims, settings.claims, _text), "list": _mapped(claims, settings.list_claims, _texts)}
 
 
+def lacks_claims(claims: Claims, settings: JwtSettings) -> bool:
+    """Whether a mapped claim is absent, or cannot be read."""
+    try:
+        return any(_find(claims, path) is None for path in (*settings.claims, *settings.list_claims))
+    except UnknownValue:
+        return True
+
+
 def _decode(payload: bytes) -> Claims:
     try:
         return json.decode(payload, type=dict[str, Any])

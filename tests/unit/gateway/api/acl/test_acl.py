@@ -160,4 +160,4 @@ async def test_a_token_can_wait_for_its_own_change(guarded: World) -> None:
 
 async def test_no_path_claims_that_access_control_is_off(guarded: World) -> None:
     paths = ("acl/list", "acl/create", "acl/info/x", "acl/oidc/callback", "acl/other", "acl", "internal/acl/x")
-    assert [(await guarded.get(f"/v1/{path}")).status for path in paths] == [410, 410, 410, 501, 404, 404, 501]
+    assert [(await guarded.get(f"/v1/{path}")).status for path in paths] == [410, 410, 410, 405, 404, 404, 501]

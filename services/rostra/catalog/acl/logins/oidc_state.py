@@ -1,0 +1,63 @@
+"""The parameter ``state`` of a login in a browser. Pure.
+
+Strangers can begin a login, and another server can finish it. So nothing is stored: the state has all that the second request needs. It is
+signed with a key that is derived from the client secret, which all servers have.
+"""
+
+from __future__ import annotations
+
+import hmac
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec import Struct, msgpack
+
+from rostra.errors import PermissionDenied
+
+VALID_S: Final = 600
+
+
+class State(Struct, frozen=True, array_like=True):
+    """``ends_s`` is in seconds since 1970. ``client`` is a hash of the client's nonce."""
+
+    method: str
+    redirect_uri: str
+    ends_s: int
+    random: str
+    client: str
+    meta: Mapping[str, str]
+
+
+class StateKey:
+    """Signs and reads the states of the auth methods with this client secret."""
+
+    def __init__(self, client_secret: str) -> None:
+        self._key = hmac.digest(client_secret.encode(), b"rostra oidc state", "sha256")
+
+    def derive(self, purpose: str, text: str) -> str:
+        """43 characters that only the holders of the key can compute."""
+        return base64url(hmac.digest(self._key, f"{purpose}:{text}".encode(), "sha256"))
+
+    def sign(self, state: State) -> str:
+        content = base64url(msgpack.encode(state))
+        return f"{content}.{self.derive('state', content)}"
+
+    def read(self, text: str, method: str, client_nonce: str, now_s: float) -> State:
+        """Raises ``PermissionDenied`` unless this client has begun the login with this method, and it has not ended."""
+        content, _, signature = text.partition(".")
+        if not hmac.compare_digest(signature.encode(), self.derive("state", content).encode()):
+            raise PermissionDenied("State is not one of this auth method, or its client secret has changed: log in again")
+        state = msgpack.decode(urlsafe_b64decode(f"{content}=="), type=State)
+        if state.method != method:
+            raise PermissionDenied("State is that of another auth method")
+        if not hmac.compare_digest(state.client, self.derive("client", client_nonce)):
+            raise PermissionDenied("ClientNonce is not the one with which the login began")
+        if now_s > state.ends_s:
+            raise PermissionDenied(f"State has expired: the login took over {VALID_S // 60} minutes, or the clocks of the servers differ")
+        return state
+
+
+def base64url(data: bytes) -> str:
+    """Without padding (RFC 7636, appendix A)."""
+    return urlsafe_b64encode(data).decode().rstrip("=")
