@@ -3,6 +3,7 @@
 ``main`` holds the table of commands and dispatches; each command is a module of ``commands``, imported only when it is asked for.
 What the ``acl`` commands share is in ``access_objects`` (the API), ``access_links`` (flags for rights), ``access_text`` (output) and
 ``access_commands``. The ``move`` commands have their work in ``moving``. ``snapshot_files`` opens a backup.
+``browser_login`` waits for the answer of a provider of single sign-on.
 A client command needs the standard library alone, so that it starts fast: no gRPC, no server, no msgspec. The modules that
 all commands share also avoid ``argparse``, ``urllib`` and, at run time, ``typing``: together these take a quarter of the time of a command.
 """

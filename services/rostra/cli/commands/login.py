@@ -35,7 +35,9 @@ def run(arguments: Sequence[str]) -> None:
     parser.value("bearer-token-file", "The file with the credentials.", metavar="path")
     parser.values("meta", "Kept in the description of the token; may be repeated.", metavar="key=value", convert=key_value)
     parser.value("method", "The auth method that verifies them.", metavar="name")
-    parser.value("oidc-callback-listen-addr", "Where the browser returns to. The default is localhost:8550.", metavar="host:port")
+    parser.value(
+        "oidc-callback-listen-addr", "Where the browser returns to, with -type oidc.", default="localhost:8550", metavar="host:port"
+    )
     parser.value("token-sink-file", "The file for the secret ID of the new token. Only its owner can read it.", metavar="path")
     parser.value("type", "The type of the auth method; needed only for oidc.", metavar="type")
     options = parser.parse(arguments)

@@ -92,6 +92,8 @@ def read_oidc_settings(config: Mapping[str, Any]) -> OidcSettings:
     """The settings in the configuration of an ``oidc`` method."""
     id_tokens, client_id, redirect_uris = read_jwt_settings(config), _text(config, "OIDCClientID"), _texts(config, "AllowedRedirectURIs")
     _check(id_tokens.discovery_url, "OIDCDiscoveryURL", has_secrets=True)
+    if not config.get("OIDCClientSecret"):  # a restored method was never checked, and anybody could sign its states
+        raise _refuse("OIDCClientSecret", "Config.OIDCClientSecret is required")
     for uri in redirect_uris:
         _check(uri, "AllowedRedirectURIs")
     return OidcSettings(
