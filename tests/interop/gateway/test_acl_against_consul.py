@@ -273,8 +273,10 @@ def masked_text(text: str) -> str:
 
 
 def as_before(line: str, answer: tuple[int, Any]) -> tuple[int, Any]:
-    """Without what later versions of Consul have added to lists."""
+    """Without what later versions of Consul have added to lists, and the type of auth method that only Consul Enterprise has."""
     status, items = answer
+    if isinstance(items, str):
+        return status, items.replace("[jwt kubernetes oidc]", "[jwt kubernetes]")
     if not isinstance(items, list):
         return answer
     newer = ("SecretID",) if "GET tokens" in line else ("MaxTokenTTL", "TokenLocality")

@@ -95,6 +95,7 @@ def test_a_change_is_a_sentence(row: dict[str, Any], text: str) -> None:
         ({"kind": ""}, "critical"),
         ({"kind": "token", "accessor": "a1", "description": "de\x1bploy\nmore"}, 'critical  [by token a1 "de\\u001bploy"]'),
         ({"kind": "agent", "accessor": "a1", "removed": True}, "critical  [by the agent, with token a1 deleted]"),
+        ({"kind": "token", "accessor": "a1", "name": "a\x1bda", "removed": True}, 'critical  [by "a\\u001bda", token a1 deleted]'),
         ({"kind": "unknown"}, "critical  [author unknown]"),
     ],
 )

@@ -167,7 +167,7 @@ async def test_a_clone_has_the_links_and_the_end_of_the_other_token(access: Acce
             0,
             "invalid Binding Rule: Selector is invalid: 1:11 (10): expected a value",
         ),
-        (AuthMethod("m", "x"), 0, "Invalid Auth Method: Type should be one of: [jwt kubernetes]"),
+        (AuthMethod("m", "x"), 0, "Invalid Auth Method: Type should be one of: [jwt kubernetes oidc]"),
         (AuthMethod("m", "jwt", max_token_ttl_ns=30 * 10**9), 0, "MaxTokenTTL 30s cannot be less than 1m0s"),
     ],
 )

@@ -1,0 +1,229 @@
+"""Logins in a browser, with a provider that gives the answers that a real one does not give on demand."""
+
+from __future__ import annotations
+
+import json
+import time
+from base64 import b64encode
+from collections.abc import AsyncIterator
+from hashlib import sha256
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+import pytest
+
+from rostra.catalog.acl.logins import fetch, key_sets, oidc
+from rostra.catalog.acl.logins.oidc import OidcVerifier, Person
+from rostra.catalog.acl.logins.oidc_state import VALID_S, base64url
+from rostra.catalog.acl.logins.verifiers import Verifiers
+from rostra.common.model.access import AuthMethod
+from rostra.errors import BadRequest, PermissionDenied, Unavailable
+
+from .credentials import CURVE, STRANGER, signed
+from .provider import ELSEWHERE, Provider, key_set, redirect
+from .provider import provider as started
+
+DISCOVERY = "/.well-known/openid-configuration"
+BACK = "http://localhost:8550/oidc/callback"
+SECRET = "the secret+"
+
+
+class Company:
+    """A provider, and servers that share nothing but the auth method."""
+
+    def __init__(self, provider: Provider) -> None:
+        self.provider, self.pages, self.url = provider, provider.pages, provider.url
+        self.now_s = time.time()
+        self.pages["/keys"] = key_set(one=CURVE)
+        self.describe()
+
+    def describe(self, **changes: Any) -> None:
+        paths = {"jwks_uri": "/keys", "authorization_endpoint": "/auth?p=1", "token_endpoint": "/token", "userinfo_endpoint": "/me"}
+        self.pages[DISCOVERY] = (200, {"issuer": self.url, **{name: self.url + path for name, path in paths.items()}, **changes})
+
+    def config(self, **changes: Any) -> dict[str, Any]:
+        client = {"OIDCDiscoveryURL": self.url, "OIDCClientID": "rostra", "OIDCClientSecret": SECRET, "AllowedRedirectURIs": [BACK]}
+        return {**client, "ListClaimMappings": {"groups": "groups"}, **changes}
+
+    def server(self, **changes: Any) -> OidcVerifier:
+        found = Verifiers(lambda: self.now_s).of(AuthMethod("company", "oidc", config=json.dumps(self.config(**changes))))
+        assert isinstance(found, OidcVerifier)
+        return found
+
+    def answer(self, url: str, key: Any = CURVE, **changes: Any) -> dict[str, str]:
+        """Prepares the ID token for the login at this address. Returns the parameters of the address."""
+        query = dict(parse_qsl(urlsplit(url).query))
+        claims = {"iss": self.url, "aud": "rostra", "sub": "7", "nonce": query["nonce"], "iat": self.now_s, "exp": self.now_s + 3600}
+        self.pages["/token"] = (200, {"id_token": signed({**claims, "groups": ["ops"], **changes}, key), "access_token": "access"})
+        return query
+
+    async def begin(self, **claims: Any) -> str:
+        return self.answer(await self.server().begin("company", BACK, "mine", {"a": "b"}), **claims)["state"]
+
+    async def finish(self, state: str, **changes: Any) -> Person:
+        return await self.server(**changes).finish("company", state, "code", "mine")
+
+    def asked(self, path: str) -> list[tuple[str, dict[str, str]]]:
+        """The head and the form of each request for a path."""
+        both = zip(self.provider.heads, self.provider.requests, strict=True)
+        return [(head, dict(parse_qsl(body.decode()))) for head, (_, asked, body) in both if asked == path]
+
+
+@pytest.fixture
+async def company() -> AsyncIterator[Company]:
+    async with started() as provider:
+        yield Company(provider)
+
+
+async def test_another_server_finishes_the_login_with_the_verifier_of_its_challenge(company: Company) -> None:
+    url = await company.server(OIDCScopes=["email", "openid"], OIDCACRValues=["a", "b"]).begin("company", BACK, "mine", {"a": "b"})
+    query = company.answer(url, email="ada@example.org")
+    assert (query["p"], query["scope"], query["acr_values"], query["redirect_uri"]) == ("1", "openid email", "a b", BACK)
+    person = await company.finish(query["state"])
+    assert (person.identity["list"], person.name, person.meta) == ({"groups": ("ops",)}, "ada@example.org", {"a": "b"})
+    ((head, form),) = company.asked("/token")
+    assert base64url(sha256(form["code_verifier"].encode()).digest()) == query["code_challenge"]
+    assert form["code_verifier"] not in url
+    assert f"Basic {b64encode(b'rostra:the%20secret%2B').decode()}\r\n" in head
+    assert ("client_secret" in form, company.asked("/me")) == (False, [])
+
+
+async def test_the_secret_is_in_the_form_if_the_provider_takes_it_only_there(company: Company) -> None:
+    company.describe(token_endpoint_auth_methods_supported=["client_secret_post"])
+    assert (await company.finish(await company.begin())).name == "7"
+    ((head, form),) = company.asked("/token")
+    assert (form["client_id"], form["client_secret"], "Authorization" in head) == ("rostra", SECRET, False)
+
+
+@pytest.mark.parametrize("uri", ["", f"{BACK}/", f"{BACK}?a", BACK.upper(), BACK[:-1]])
+async def test_a_redirect_uri_must_equal_a_listed_one(company: Company, uri: str) -> None:
+    with pytest.raises(BadRequest, match="is not in AllowedRedirectURIs"):
+        await company.server().begin("company", uri, "", {})
+
+
+async def test_a_state_is_for_one_method_client_and_secret_and_for_ten_minutes(company: Company) -> None:
+    state, other = await company.begin(), await company.begin()
+    for wrong in ("", "é.é", state[:-1], f"{other.partition('.')[0]}.{state.partition('.')[2]}"):
+        with pytest.raises(PermissionDenied, match="State is not one of this auth method"):
+            await company.finish(wrong)
+    with pytest.raises(PermissionDenied, match="its client secret has changed"):
+        await company.finish(state, OIDCClientSecret="new")
+    with pytest.raises(PermissionDenied, match="no longer in AllowedRedirectURIs"):
+        await company.finish(state, AllowedRedirectURIs=["http://localhost/"])
+    for method, code, nonce, problem in (
+        ("b", "c", "mine", "another auth"),
+        ("company", "c", "", "ClientN"),
+        ("company", "", "mine", "Code"),
+    ):
+        with pytest.raises(PermissionDenied, match=problem):
+            await company.server().finish(method, state, code, nonce)
+    company.now_s += VALID_S + 1
+    with pytest.raises(PermissionDenied, match=r"has expired.*the clocks of the servers differ"):
+        await company.finish(state)
+    assert company.asked("/token") == []
+
+
+@pytest.mark.parametrize(
+    ("claims", "config", "problem"),
+    [
+        ({"aud": "other"}, {}, "aud claim does not match"),
+        ({"aud": None}, {}, "aud claim does not match"),
+        ({}, {"BoundAudiences": ["other"]}, "aud claim does not match"),
+        ({"aud": "other"}, {"BoundAudiences": ["other"]}, "for another client"),
+        ({"aud": ["rostra", "other"], "azp": "other"}, {}, "for another client"),
+        ({"nonce": "other"}, {}, "of another login"),
+        ({"nonce": None}, {}, "of another login"),
+        ({"sub": ""}, {}, "names nobody"),
+        ({"iss": "https://other.example"}, {}, "a different provider"),
+        ({"exp": 1}, {}, "token is expired"),
+        ({"exp": None}, {}, "no expiration time"),
+        ({"key": STRANGER}, {}, "no known key"),
+        ({}, {"JWTSupportedAlgs": ["RS256"]}, "no known key"),
+    ],
+)
+async def test_a_wrong_id_token_is_refused(company: Company, claims: dict[str, Any], config: dict[str, Any], problem: str) -> None:
+    with pytest.raises(PermissionDenied, match=problem):
+        await company.finish(await company.begin(**claims), **config)
+
+
+async def test_a_clock_that_is_behind_the_providers_needs_more_leeway(company: Company) -> None:
+    state = await company.begin()
+    company.now_s -= 120
+    with pytest.raises(PermissionDenied, match="not valid yet"):
+        await company.finish(state)
+    await company.finish(state, ClockSkewLeeway="5m")
+
+
+async def test_user_info_adds_absent_claims_of_the_same_person_or_ends_the_login(company: Company) -> None:
+    state = await company.begin(groups=None, email="signed@example.org")
+    company.pages["/me"] = (200, {"sub": "7", "groups": ["staff"], "email": "other@example.org"})
+    person = await company.finish(state)
+    assert (person.identity["list"], person.name) == ({"groups": ("staff",)}, "signed@example.org")
+    assert "Bearer access\r\n" in company.asked("/me")[0][0]
+    company.pages["/me"] = (200, {"sub": "8", "groups": ["ops"]})
+    with pytest.raises(PermissionDenied, match="about another person"):
+        await company.finish(state)
+    company.pages["/me"] = (500, "")
+    with pytest.raises(Unavailable, match="500"):
+        await company.finish(state)
+    company.describe(userinfo_endpoint=None)
+    assert (await company.finish(state)).identity["list"] == {}
+
+
+@pytest.mark.parametrize(
+    ("page", "problem"),
+    [
+        ((503, ""), "503 Service Unavailable"),
+        ((401, {"error": "invalid_client", "error_description": SECRET}), "refuses OIDCClientID or OIDCClientSecret"),
+        ((400, {"error": "unauthorized_client"}), "status 400 unauthorized_client"),
+        ((400, {"error": SECRET}), "status 400$"),
+        ((200, {"id_token": 5}), "no ID token"),
+        ((200, []), "no JSON object"),
+        ((200, {"id_token": "x" * fetch.MAX_BYTES}), "longer than"),
+        (SECRET.encode(), "not HTTP"),
+        (redirect("http://127.45.1.2:9/", 307), "credentials go only to the configured host"),
+    ],
+    ids=range(9),
+)
+async def test_a_failure_of_the_provider_names_it_and_no_secret(company: Company, page: Any, problem: str) -> None:
+    state = await company.begin()
+    company.pages["/token"] = page
+    with pytest.raises(Unavailable, match=f"the provider {company.url} failed: .*{problem}") as raised:
+        await company.finish(state)
+    assert SECRET not in str(raised.value)
+
+
+async def test_all_requests_of_a_login_share_one_time_limit(company: Company, monkeypatch: pytest.MonkeyPatch) -> None:
+    server, state = company.server(), await company.begin()
+    await server.prepare()
+    company.pages["/token"] = b""
+    monkeypatch.setattr(oidc, "TIMEOUT_S", 0.05)
+    with pytest.raises(Unavailable, match=f"{company.url} failed: no answer within"):
+        await server.finish("company", state, "code", "mine")
+
+
+async def test_strangers_cannot_make_a_server_flood_a_provider_that_is_down(company: Company) -> None:
+    server = company.server()
+    company.pages[DISCOVERY] = (503, "")
+    for _ in range(5):
+        with pytest.raises(Unavailable, match=company.url):
+            await server.begin("company", BACK, "", {})
+    company.describe()
+    company.now_s += key_sets.PAUSE_S + 1
+    for _ in range(5):
+        await server.begin("company", BACK, "", {})
+    assert len(company.asked(DISCOVERY)) == 2
+
+
+async def test_unsafe_settings_and_addresses_are_refused(company: Company) -> None:
+    with pytest.raises(BadRequest, match=r"OIDCDiscoveryURL.*not encrypted"):
+        company.server(OIDCDiscoveryURL=f"http://{ELSEWHERE}")
+    with pytest.raises(BadRequest, match="OIDCClientSecret is required"):
+        company.server(OIDCClientSecret="")
+    with pytest.raises(BadRequest, match="error checking AllowedRedirectURIs"):
+        company.server(AllowedRedirectURIs=["localhost:8550"])
+    for name in ("authorization_endpoint", "token_endpoint"):
+        for url in (None, "javascript:void(0)", f"http://{ELSEWHERE}/"):
+            company.describe(**{name: url})
+            with pytest.raises(BadRequest, match=f"no usable {name}"):
+                await company.server().prepare()

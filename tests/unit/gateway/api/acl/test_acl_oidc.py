@@ -1,0 +1,82 @@
+"""``/v1/acl/oidc``, as clients see it."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import Any
+
+import pytest
+from prometheus_client import REGISTRY
+
+from rostra.gateway.api.acl.logins import MAX_FAILURES
+from tests.unit.catalog.acl.logins.test_oidc import BACK, SECRET, Company, company
+
+from ...conftest import World
+from .test_acl_logins import METHOD, ask, guarded
+
+__all__ = ["company", "guarded"]
+BEGIN = {"AuthMethod": "Company", "RedirectURI": BACK, "ClientNonce": "mine"}
+
+
+async def create(world: World, company: Company, **fields: Any) -> None:
+    method = {"Name": "company", "Type": "oidc", "Config": company.config(ClaimMappings={"sub": "user"}), **fields}
+    assert (await ask(world, "PUT", "acl/auth-method", method))["Config"]["OIDCClientSecret"] == SECRET
+    rule = {"AuthMethod": "company", "BindType": "service", "BindName": "web", "Selector": "ops in list.groups"}
+    assert (await ask(world, "PUT", "acl/binding-rule", rule))["ID"]
+
+
+async def log_in(world: World, company: Company, **claims: Any) -> Any:
+    state = company.answer((await ask(world, "POST", "acl/oidc/auth-url", {**BEGIN, "Meta": {"a": "b"}}))["AuthURL"], **claims)["state"]
+    return await ask(world, "POST", "acl/oidc/callback", {"AuthMethod": "COMPANY", "State": state, "Code": "c", "ClientNonce": "mine"})
+
+
+def lifetime(token: dict[str, str]) -> timedelta:
+    return datetime.fromisoformat(token["ExpirationTime"]) - datetime.fromisoformat(token["CreateTime"])
+
+
+async def test_a_token_has_a_name_and_an_end_also_if_the_method_sets_none(guarded: World, company: Company) -> None:
+    await create(guarded, company)
+    token = await log_in(guarded, company, email="ada@example.org")
+    assert (token["Name"], lifetime(token)) == ("ada@example.org", timedelta(hours=8))
+    assert token["Description"] == 'token created via login: {"a":"b"}'
+    await create(guarded, company, MaxTokenTTL="5m", TokenNameFormat="user ${value.user}")
+    token = await log_in(guarded, company, email="ada@example.org")
+    assert (token["Name"], lifetime(token)) == ("user 7", timedelta(minutes=5))
+
+
+async def test_a_refusal_by_the_rules_is_counted_and_logged_with_the_names_of_the_claims(
+    guarded: World, company: Company, caplog: pytest.LogCaptureFixture
+) -> None:
+    def counts() -> list[float]:
+        begun = REGISTRY.get_sample_value("rostra_catalog_oidc_logins_begun_total", {"method": "company"})
+        return [begun or 0, REGISTRY.get_sample_value("rostra_catalog_logins_total", {"method": "company", "outcome": "refused"}) or 0]
+
+    await create(guarded, company)
+    before = counts()
+    assert await log_in(guarded, company, groups=["staff"]) == (403, "Permission denied")
+    assert [vars(each)["claims"] for each in caplog.records if "binding rules" in each.message] == ["aud exp groups iat iss nonce sub"]
+    assert counts() == [each + 1 for each in before]
+
+
+async def test_the_two_kinds_of_login_do_not_take_each_others_methods(guarded: World, company: Company) -> None:
+    await create(guarded, company, DisplayName="The Company")
+    await ask(guarded, "PUT", "acl/auth-method", METHOD)
+    assert await ask(guarded, "GET", "acl/oidc/methods") == [{"Name": "company", "DisplayName": "The Company"}]
+    for name in ("sso", "none"):
+        for path in ("auth-url", "callback"):
+            assert await ask(guarded, "POST", f"acl/oidc/{path}", {"AuthMethod": name}) == (403, "ACL not found")
+    assert (await log_in(guarded, company))["SecretID"]
+    page: Any = company.pages["/token"]
+    status, text = await ask(guarded, "POST", "acl/login", {"AuthMethod": "company", "BearerToken": page[1]["id_token"]})
+    assert (status, "takes no bearer token" in text) == (403, True)
+
+
+async def test_wrong_input_is_named_and_failures_are_limited(guarded: World, company: Company) -> None:
+    for name in ("OIDCDiscoveryURL", "OIDCClientID", "OIDCClientSecret", "AllowedRedirectURIs"):
+        refused = await ask(guarded, "PUT", "acl/auth-method", {"Name": "m", "Type": "oidc", "Config": company.config(**{name: ""})})
+        assert refused == (500, f"Invalid Auth Method: Config.{name} is required")
+    await create(guarded, company)
+    status, text = await ask(guarded, "POST", "acl/oidc/auth-url", {**BEGIN, "Meta": {"a": "b" * 5000}})
+    assert (status, "Meta is longer" in text) == (400, True)
+    statuses = [(await ask(guarded, "POST", "acl/oidc/callback", {"AuthMethod": "company"}))[0] for _ in range(MAX_FAILURES * 3)]
+    assert (statuses[0], set(statuses)) == (403, {403, 429})
