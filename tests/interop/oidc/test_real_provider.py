@@ -1,0 +1,246 @@
+"""People log in with a real provider, at two servers that were upgraded from the last release, whose client agent was not."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import socket
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import parse_qsl, urlsplit
+
+import httpx
+import pytest
+
+from tests.support.consul import running_consul
+from tests.support.oidc_provider import CLIENT_SECRET, Provider, fill_in, running_provider
+from tests.support.ports import free_port
+from tests.support.waiting import eventually
+
+from ...browser.chromium import chromium, find_browser
+from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
+from ...process.deploy.previous import NoHistory, last_version, prepared_version
+from ...process.deploy.test_way_back import replace
+from ...process.harness.http import index_of
+from ...process.harness.program import prepared_rostra, this_rostra
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(300)]
+
+HOST = "127.0.0.1"
+GUIDE = Path(__file__).parents[3] / "docs/guides/operate/single-sign-on.md"
+ADA = "ada@example.org"
+AUDIT = 'audit { enabled = true sink "all" { type = "file" format = "json" path = "audit.json" delivery_guarantee = "best-effort" } }'
+
+
+@dataclass
+class Company:
+    """``before_upgrade`` has the answer of each server to the new auth method, while one of them had the last release."""
+
+    fleet: Guarded
+    provider: Provider
+    port: int
+    before_upgrade: list[httpx.Response]
+
+    def set_method(self, name: str, **config: Any) -> None:
+        api = self.fleet.servers[0].api
+        api.put("/v1/acl/auth-method", {"Name": name, "Type": "oidc", "Config": self.provider.config(**config)}).raise_for_status()
+        rule = {"AuthMethod": name, "BindType": "policy", "BindName": "ops", "Selector": "ops in list.groups"}
+        api.put("/v1/acl/binding-rule", rule).raise_for_status()
+
+    def auth_url(self, method: str = "company", **changes: str) -> httpx.Response:
+        body = {"AuthMethod": method, "RedirectURI": self.provider.redirect_uris[0], "ClientNonce": "mine", **changes}
+        return ask(self.fleet.servers[0], "", "/v1/acl/oidc/auth-url", body, method="POST")
+
+    def begin(self, user: str = "ada", method: str = "company") -> dict[str, str]:
+        """The body of the second request."""
+        query = dict(parse_qsl(urlsplit(self.provider.log_in(self.auth_url(method).json()["AuthURL"], user)).query))
+        return {"AuthMethod": method, "State": query["state"], "Code": query["code"], "ClientNonce": "mine"}
+
+    def finish(self, body: dict[str, str]) -> httpx.Response:
+        """At the other server."""
+        return ask(self.fleet.servers[1], "", "/v1/acl/oidc/callback", body, method="POST")
+
+    def refusal(self, body: dict[str, str], status: int = 403) -> str:
+        answer = self.finish(body)
+        assert answer.status_code == status, answer.text
+        return answer.text
+
+    def audit(self) -> str:
+        return "".join(file.read_text() for file in self.fleet.folder.rglob("audit*.json"))
+
+
+@pytest.fixture(scope="module")
+def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
+    try:
+        old = prepared_version(last_version())
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    port = free_port()
+    with running_provider([f"http://{HOST}:{port}/oidc/callback"], user_info_only=True) as provider:
+        fleet = Guarded(tmp_path_factory.mktemp("oidc"), block=244, servers=2, settings=SETTINGS + AUDIT, down_policies=["extend-cache"])
+        first, second = fleet.servers
+        second.program = fleet.clients[0].program = old
+        with fleet.running():
+            wait_for_agents(fleet)
+            method = {"Name": "company", "Type": "oidc", "Config": provider.config()}
+            found = Company(fleet, provider, port, [server.api.put("/v1/acl/auth-method", method) for server in fleet.servers])
+            replace(prepared_rostra(), second)
+            eventually(lambda: first.api.put("/v1/acl/auth-method", method).raise_for_status(), 60, "all servers know the type")
+            first.api.put("/v1/acl/policy", {"Name": "ops", "Rules": 'key_prefix "" { policy = "write" }'}).raise_for_status()
+            found.set_method("company")
+            yield found
+
+
+def test_the_type_is_refused_while_a_server_has_the_last_release(company: Company) -> None:
+    new, old = company.before_upgrade
+    assert (new.status_code, "level 4" in new.text) == (501, True), new.text
+    assert (old.status_code, "Type should be one of" in old.text) == (500, True), old.text
+
+
+def test_a_person_logs_in_at_two_servers_and_is_named_also_after_the_logout(company: Company) -> None:
+    first, second = company.fleet.servers
+    (old_client,) = company.fleet.clients
+    assert ask(first, "", "/v1/acl/oidc/methods").json() == [{"Name": "company", "DisplayName": ""}]
+    before = index_of(first.api.get("/v1/acl/tokens"))
+    body = company.begin()
+    assert index_of(first.api.get("/v1/acl/tokens")) == before
+    token = company.finish(body).raise_for_status().json()
+    assert (token["Name"], [link["Name"] for link in token["Policies"]]) == (ADA, ["ops"])
+
+    for number, node in enumerate((first, old_client)):
+        assert ask(node, token["SecretID"], f"/v1/kv/by-ada/{number}", 1, method="PUT").json() is True
+    ask(old_client, token["SecretID"], "/v1/acl/logout", method="POST").raise_for_status()
+    for server in (first, second):
+        eventually(lambda at=server: at.cli("changes").count(f'[by "{ADA}", token {token["AccessorID"]} deleted]') == 2, 20, "changes")
+    assert old_client.api.get("/v1/console/changes").status_code == 200
+
+    def recorded() -> list[tuple[str, str]]:
+        lines = [json.loads(line)["payload"] for line in company.audit().splitlines() if token["AccessorID"] in line]
+        return sorted((line["auth"].get("name", ""), line["request"]["changes"][0].get("name", "")) for line in lines)
+
+    eventually(lambda: recorded() == [("", ADA), (ADA, ""), (ADA, "by-ada/0"), (ADA, "by-ada/1")], 20, "the audit log")
+
+
+def test_a_replayed_code_a_foreign_state_a_wrong_audience_and_an_unlisted_redirect_are_refused(company: Company) -> None:
+    company.set_method("elsewhere", BoundAudiences=["another client"])
+    used = company.begin()
+    company.finish(used).raise_for_status()
+    before = index_of(company.fleet.servers[1].api.get("/v1/acl/tokens"))
+    assert "was used before" in company.refusal(used)
+    mine, other, elsewhere = company.begin(), company.begin(), company.begin(method="elsewhere")
+    assert "ClientNonce" in company.refusal({**mine, "ClientNonce": "of another client"})
+    assert "another auth method" in company.refusal({**mine, "State": elsewhere["State"]})
+    assert "refuses the Code" in company.refusal({**mine, "State": other["State"]})  # it has another verifier
+    assert "aud claim" in company.refusal(elsewhere)
+    assert company.refusal(company.begin("bob")) == "Permission denied"
+    unlisted = company.auth_url(RedirectURI=f"http://{HOST}:{company.port}/other")
+    assert (unlisted.status_code, "AllowedRedirectURIs" in unlisted.text) == (400, True)
+    assert index_of(company.fleet.servers[1].api.get("/v1/acl/tokens")) == before
+    company.fleet.servers[0].api.ask("DELETE", "/v1/acl/auth-method/elsewhere").raise_for_status()
+
+
+def test_a_changed_client_secret_ends_begun_logins_and_no_token(company: Company) -> None:
+    token, begun = company.finish(company.begin()).json(), company.begin()
+    company.set_method("company", OIDCClientSecret="not that of the provider")
+    try:
+        assert "client secret has changed" in company.refusal(begun)
+        assert f"{company.provider.url} failed: it refuses OIDCClientID or OIDCClientSecret" in company.refusal(company.begin(), 500)
+        assert ask(company.fleet.servers[0], token["SecretID"], "/v1/acl/token/self").status_code == 200
+    finally:
+        company.set_method("company")
+
+
+def test_only_a_token_that_may_write_sees_the_client_secret(company: Company) -> None:
+    mark, reader = CLIENT_SECRET.rpartition("=")[0], company.fleet.create('acl = "read" operator = "read"').secret
+    company.finish(company.begin()).raise_for_status()
+    for node in company.fleet.nodes.values():
+        assert mark in ask(node, ROOT, "/v1/acl/auth-method/company").text
+        for path in ("/v1/acl/auth-method/company", "/v1/acl/auth-methods", "/v1/console/changes"):
+            assert mark not in ask(node, reader, path).raise_for_status().text
+        assert ask(node, reader, "/v1/snapshot").status_code == 403
+    eventually(lambda: "auth method" in company.audit(), 20, "the audit log has the method")
+    assert mark not in company.fleet.output + company.audit()
+
+
+def test_the_commands_of_the_guide_give_the_role(company: Company, tmp_path: Path) -> None:
+    settings, commands = re.findall(r"```\w+\n(.*?)```", GUIDE.read_text(), re.DOTALL)[:2]
+    own = {name: company.provider.config()[name] for name in ("OIDCDiscoveryURL", "OIDCClientSecret", "AllowedRedirectURIs")}
+    (tmp_path / "oidc.json").write_text(json.dumps(json.loads(settings) | own))
+    for line in commands.replace("company", "guided").replace("@", f"@{tmp_path}/").splitlines():
+        company.fleet.servers[0].cli(*shlex.split(line)[1:])
+    token = company.finish(company.begin(method="guided")).json()
+    assert (token["Name"], [link["Name"] for link in token["Roles"]]) == (ADA, ["ops"])
+    company.fleet.servers[0].api.ask("DELETE", "/v1/acl/auth-method/guided").raise_for_status()
+
+
+@contextmanager
+def logging_in(company: Company, folder: Path) -> Iterator[tuple[subprocess.Popen[str], str]]:
+    """``rostra login``, and the address that it shows."""
+    program, server = this_rostra(), company.fleet.servers[0]
+    flags = [f"-http-addr={server.http_address}", f"-oidc-callback-listen-addr={HOST}:{company.port}", f"-token-sink-file={folder}/token"]
+    command, pipe = [*program.command, "login", "-method=company", "-type=oidc", *flags], subprocess.PIPE
+    with subprocess.Popen(command, env=program.environment_in(folder), stdin=pipe, stderr=pipe, text=True) as process:
+        try:
+            assert process.stderr is not None
+            yield process, next(line.strip() for line in process.stderr if re.match(r"\s+http", line))
+        finally:
+            process.kill()
+
+
+def name_in(company: Company, folder: Path) -> str:
+    return str(ask(company.fleet.servers[1], (folder / "token").read_text(), "/v1/acl/token/self").json()["Name"])
+
+
+@pytest.mark.browser
+def test_the_command_gets_the_answer_from_a_browser_and_ignores_that_of_another_login(company: Company, tmp_path: Path) -> None:
+    if (program := find_browser()) is None:
+        pytest.skip("needs chromium on PATH, or ROSTRA_BROWSER")
+    with chromium(program, HOST) as browser, logging_in(company, tmp_path) as (process, url):
+        page = browser.new_page()
+        page.goto(company.provider.log_in(company.auth_url().json()["AuthURL"], "bob"))
+        assert "not the answer to this login" in page.content()
+        page.goto(url)
+        fill_in(page, "ada")
+        page.get_by_text("return to the terminal").wait_for()
+        assert process.wait(60) == 0  # while its standard input is still open
+    assert name_in(company, tmp_path) == ADA
+
+
+def test_the_address_can_be_pasted_also_if_the_port_is_taken(company: Company, tmp_path: Path) -> None:
+    with socket.create_server((HOST, company.port)), logging_in(company, tmp_path) as (process, url):
+        assert process.stdin is not None
+        assert process.stderr is not None
+        process.stdin.write(f"\nhttp://[\n {company.provider.log_in(url, 'ada')} \n")
+        process.stdin.flush()
+        assert (process.wait(60), process.stderr.read().count("not the answer to this login")) == (0, 1)
+    assert name_in(company, tmp_path) == ADA
+
+
+def test_the_command_shows_a_refusal_of_the_provider_and_writes_no_file(company: Company, tmp_path: Path) -> None:
+    with logging_in(company, tmp_path) as (process, url):
+        state = dict(parse_qsl(urlsplit(url).query))["state"]
+        _, said = process.communicate(f"{company.provider.redirect_uris[0]}?error=access_denied&state={state}\n", 60)
+    assert (process.returncode, "the provider answered access_denied" in said, list(tmp_path.glob("*token*"))) == (1, True, [])
+
+
+@pytest.mark.interop("consul")
+def test_consul_restores_a_snapshot_with_the_method_and_its_snapshot_brings_the_method_back(company: Company, tmp_path: Path) -> None:
+    server, file = company.fleet.servers[0], tmp_path / "backup.snap"
+    secret = company.finish(company.begin()).json()["SecretID"]
+    server.cli("snapshot", "save", str(file))
+    acl = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ master = "{ROOT}" }} }}'
+    with running_consul("-dev", acl, token=ROOT, ready=lambda agent: agent.get("/v1/acl/token/self")) as consul:
+        restore = ["consul", "snapshot", "restore", f"-http-addr={consul.http_address}", f"-token={ROOT}", str(file)]
+        subprocess.run(restore, capture_output=True, timeout=60, check=True)
+        assert consul.get("/v1/acl/auth-method/company")["Config"] == company.provider.config()
+        url = f"http://{consul.http_address}/v1/kv/in-consul"
+        assert httpx.put(url, headers={"X-Consul-Token": secret}, timeout=30, trust_env=False, verify=False).json() is True
+        subprocess.run([*restore[:2], "save", *restore[3:]], capture_output=True, timeout=60, check=True)
+    server.cli("snapshot", "restore", str(file))
+    assert server.api.get("/v1/kv/in-consul").status_code == 200
+    assert company.finish(company.begin()).json()["Name"] == ADA
