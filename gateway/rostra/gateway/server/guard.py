@@ -39,7 +39,8 @@ class Guard:
         datacenter: str = "",
         datacenters: Datacenters | None = None,
     ) -> None:
-        self._is_on = is_on
+        self.is_configured = is_on
+        """Whether this process has the block ``acl``, and so the routes of access control."""
         self._node = node
         self._callers = callers
         self._default_token = default_token
@@ -49,7 +50,7 @@ class Guard:
     @property
     def is_on(self) -> bool:
         """Whether this process looks tokens up. It changes when the catalog says so."""
-        return self._is_on if self._callers is None else self._callers.is_on
+        return self.is_configured if self._callers is None else self._callers.is_on
 
     def secret_of(self, request: Request) -> str:
         """The secret that the request acts for. Without access control, a text that cannot be passed on counts as no token."""

@@ -131,7 +131,7 @@ class Router:
         found = self._table.find(head.path)
         if found is None:
             lacks_slash = head.path + "/" in self._table.by_path
-            unserved = unserved_answer(head.path, has_access_control=self._guard.is_on)
+            unserved = unserved_answer(head.path, has_access_control=self._guard.is_configured)
             return unserved or (_moved(head, quote(head.path) + "/") if lacks_slash else Answer(404))
         allowed = (b"Allow", allow(found[1]))
         if head.method == "OPTIONS":
