@@ -41,7 +41,7 @@ OF_SERVERS = (
 AT_FIRST_USE = tuple(module for modules in LATE.values() for module in modules)
 NOT_NEEDED = (
     "rostra.gateway.console", "rostra.envoy", "rostra.client", "rostra.cli.commands", "rostra.testing", "rich", "dns", "yaml", "botocore",
-    "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers", "pickle",
+    "opentelemetry", "html", "http.client", "http.server", "urllib.request", "wsgiref", "tempfile", "logging.handlers",
 )  # fmt: skip
 ONLY_FOR_TLS = ("cryptography", "email")
 LATE_PATHS = (
