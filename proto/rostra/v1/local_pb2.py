@@ -14,13 +14,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/local.proto\x12\trostra.v1\"\x1e\n\x0bStoredToken\x12\x0f\n\x06secret\x18\xe8\x07 \x01(\tb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15rostra/v1/local.proto\x12\trostra.v1\"\x1e\n\x0bStoredToken\x12\x0f\n\x06secret\x18\xe8\x07 \x01(\tB-\n\trostra.v1B\nLocalProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'rostra.v1.local_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'\n\trostra.v1B\nLocalProtoP\001Z\022rostra/v1;rostrav1'
   _globals['_STOREDTOKEN']._serialized_start=36
   _globals['_STOREDTOKEN']._serialized_end=66
 # @@protoc_insertion_point(module_scope)
