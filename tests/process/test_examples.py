@@ -158,34 +158,34 @@ def test_watch_events_shows_each_event_once(node: Deployment, start: Watch) -> N
 def test_watch_service_goes_on_after_a_restart_of_the_agent(start_durable: Start, start: Watch) -> None:
     agent = start_durable()
     watch = start("watch_service.py", "web", agent.grpc_address)
-    watch.wait_for_line("snapshot at index")
+    watch.wait_for_line("^web:$")
     agent.api.register("db-1", "127.0.0.9", Service={"Service": "web", "Port": 80})
-    watch.wait_for_line("db-1/web 127.0.0.9:80")
+    watch.wait_for_line("^web: 127.0.0.9:80$")
     agent.only.kill()
     watch.wait_for_line("lost the agent")
     agent.start()
-    seen = len(watch.lines)
-    eventually(lambda: any("snapshot" in line or "resumed" in line for line in watch.lines[seen - 1 :]), 5.0, "it is back")
     agent.api.register("db-2", "127.0.0.10", Service={"Service": "web", "Port": 80})
-    watch.wait_for_line("db-2/web 127.0.0.10:80")
+    watch.wait_for_line("^web: 127.0.0.9:80 127.0.0.10:80$")
     agent.api.deregister("db-1")
-    watch.wait_for_line("db-1/web gone")
+    watch.wait_for_line("^web: 127.0.0.10:80$")
     interrupt(watch)
 
 
-def test_watch_service_resumes_where_it_was_when_only_its_connection_broke(start_six: Start, start: Watch) -> None:
-    """The gateway, whose door it is, is killed; the catalog that knows what was missed is not."""
+def test_watch_service_goes_on_after_the_loss_of_a_role(start_six: Start, start: Watch) -> None:
     node = start_six()
-    node.api.register("db-1", "127.0.0.9", Service={"Service": "web", "Port": 80})
     watch = start("watch_service.py", "web", node.grpc_address)
-    watch.wait_for_line("db-1/web 127.0.0.9:80")
-    node.running["gateway"].kill()
-    watch.wait_for_line("lost the agent")
+    watch.wait_for_line("^web:$")
+    node.running["catalog"].kill()
+    watch.wait_for_line("lost the agent .UNAVAILABLE")
     node.start()
-    watch.wait_for_line("resumed at index")
     node.api.register("db-2", "127.0.0.10", Service={"Service": "web", "Port": 80})
-    watch.wait_for_line("db-2/web 127.0.0.10:80")
+    watch.wait_for_line("^web: 127.0.0.10:80$")
     interrupt(watch)
+
+
+def test_watch_service_ends_if_it_is_refused(agent: Deployment, start: Watch) -> None:
+    watch = start("watch_service.py", "", agent.grpc_address)
+    assert (watch.wait(20.0), watch.errors) == (1, ["INVALID_ARGUMENT: Missing service name"])
 
 
 def test_take_turns(agent: Deployment, start: Watch) -> None:

@@ -2215,6 +2215,106 @@ class ListServiceInstancesResponse(_message.Message):
 Global___ListServiceInstancesResponse: _TypeAlias = ListServiceInstancesResponse  # noqa: Y015
 
 @_typing.final
+class WatchServiceInstancesRequest(_message.Message):
+    """WatchServiceInstancesRequest has the fields of ListServiceInstancesRequest."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class NodeMetaEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    SERVICE_FIELD_NUMBER: _builtins.int
+    TAGS_FIELD_NUMBER: _builtins.int
+    NODE_META_FIELD_NUMBER: _builtins.int
+    PASSING_ONLY_FIELD_NUMBER: _builtins.int
+    service: _builtins.str
+    """Required."""
+    passing_only: _builtins.bool
+    """Only instances whose checks, and those of their node, all pass."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    @_builtins.property
+    def options(self) -> _common_pb2.ReadOptions:
+        """Freshness and filter. With CONSISTENCY_STALE, a server goes on without a leader. wait_index and wait_ms have no effect."""
+
+    @_builtins.property
+    def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only instances with all of these tags."""
+
+    @_builtins.property
+    def node_meta(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Only instances on nodes with all of these pairs in their meta."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        options: _common_pb2.ReadOptions | None = ...,
+        service: _builtins.str = ...,
+        tags: _abc.Iterable[_builtins.str] | None = ...,
+        node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        passing_only: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_meta", b"node_meta", "options", b"options", "passing_only", b"passing_only", "service", b"service", "tags", b"tags"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WatchServiceInstancesRequest: _TypeAlias = WatchServiceInstancesRequest  # noqa: Y015
+
+@_typing.final
+class WatchServiceInstancesResponse(_message.Message):
+    """WatchServiceInstancesResponse replaces the list of the message before it. A client that reads slowly skips lists, but gets the last one."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INSTANCES_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def instances(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceInstance]:
+        """In order of node name, then service ID. If they take more than 1 MiB, the stream ends with UNIMPLEMENTED."""
+
+    @_builtins.property
+    def meta(self) -> _common_pb2.ReadMeta:
+        """Index and freshness."""
+
+    def __init__(
+        self,
+        *,
+        instances: _abc.Iterable[Global___ServiceInstance] | None = ...,
+        meta: _common_pb2.ReadMeta | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "meta", b"meta"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WatchServiceInstancesResponse: _TypeAlias = WatchServiceInstancesResponse  # noqa: Y015
+
+@_typing.final
 class ListNodeServicesRequest(_message.Message):
     """ListNodeServicesRequest names the node."""
 

@@ -121,6 +121,11 @@ class CatalogServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesResponse.FromString,
                 _registered_method=True)
+        self.WatchServiceInstances = channel.unary_stream(
+                '/rostra.v1.CatalogService/WatchServiceInstances',
+                request_serializer=rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesResponse.FromString,
+                _registered_method=True)
         self.ListNodeServices = channel.unary_unary(
                 '/rostra.v1.CatalogService/ListNodeServices',
                 request_serializer=rostra_dot_v1_dot_catalog__pb2.ListNodeServicesRequest.SerializeToString,
@@ -264,6 +269,14 @@ class CatalogServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def WatchServiceInstances(self, request, context):
+        """WatchServiceInstances sends the instances of one service, and all of them again after each change. It ends only with an error:
+        PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListNodeServices(self, request, context):
         """ListNodeServices returns one node with its services and checks.
         """
@@ -374,6 +387,11 @@ def add_CatalogServiceServicer_to_server(servicer, server):
                     servicer.ListServiceInstances,
                     request_deserializer=rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesResponse.SerializeToString,
+            ),
+            'WatchServiceInstances': grpc.unary_stream_rpc_method_handler(
+                    servicer.WatchServiceInstances,
+                    request_deserializer=rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesResponse.SerializeToString,
             ),
             'ListNodeServices': grpc.unary_unary_rpc_method_handler(
                     servicer.ListNodeServices,
@@ -830,6 +848,33 @@ class CatalogService(object):
             '/rostra.v1.CatalogService/ListServiceInstances',
             rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesRequest.SerializeToString,
             rostra_dot_v1_dot_catalog__pb2.ListServiceInstancesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WatchServiceInstances(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/rostra.v1.CatalogService/WatchServiceInstances',
+            rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesRequest.SerializeToString,
+            rostra_dot_v1_dot_catalog__pb2.WatchServiceInstancesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -75,6 +75,10 @@ class CatalogServiceStub:
     """ListServices returns the service names with all tags in use."""
     ListServiceInstances: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListServiceInstancesRequest, _catalog_pb2.ListServiceInstancesResponse]
     """ListServiceInstances returns the instances of one service with their nodes and checks."""
+    WatchServiceInstances: _grpc.UnaryStreamMultiCallable[_catalog_pb2.WatchServiceInstancesRequest, _catalog_pb2.WatchServiceInstancesResponse]
+    """WatchServiceInstances sends the instances of one service, and all of them again after each change. It ends only with an error:
+    PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+    """
     ListNodeServices: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListNodeServicesRequest, _catalog_pb2.ListNodeServicesResponse]
     """ListNodeServices returns one node with its services and checks."""
     ListChecks: _grpc.UnaryUnaryMultiCallable[_catalog_pb2.ListChecksRequest, _catalog_pb2.ListChecksResponse]
@@ -131,6 +135,10 @@ class CatalogServiceAsyncStub(CatalogServiceStub):
     """ListServices returns the service names with all tags in use."""
     ListServiceInstances: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListServiceInstancesRequest, _catalog_pb2.ListServiceInstancesResponse]  # type: ignore[assignment]
     """ListServiceInstances returns the instances of one service with their nodes and checks."""
+    WatchServiceInstances: _aio.UnaryStreamMultiCallable[_catalog_pb2.WatchServiceInstancesRequest, _catalog_pb2.WatchServiceInstancesResponse]  # type: ignore[assignment]
+    """WatchServiceInstances sends the instances of one service, and all of them again after each change. It ends only with an error:
+    PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+    """
     ListNodeServices: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListNodeServicesRequest, _catalog_pb2.ListNodeServicesResponse]  # type: ignore[assignment]
     """ListNodeServices returns one node with its services and checks."""
     ListChecks: _aio.UnaryUnaryMultiCallable[_catalog_pb2.ListChecksRequest, _catalog_pb2.ListChecksResponse]  # type: ignore[assignment]
@@ -280,6 +288,16 @@ class CatalogServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_pb2.ListServiceInstancesResponse, _abc.Awaitable[_catalog_pb2.ListServiceInstancesResponse]]:
         """ListServiceInstances returns the instances of one service with their nodes and checks."""
+
+    @_abc_1.abstractmethod
+    def WatchServiceInstances(
+        self,
+        request: _catalog_pb2.WatchServiceInstancesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_catalog_pb2.WatchServiceInstancesResponse], _abc.AsyncIterator[_catalog_pb2.WatchServiceInstancesResponse]]:
+        """WatchServiceInstances sends the instances of one service, and all of them again after each change. It ends only with an error:
+        PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+        """
 
     @_abc_1.abstractmethod
     def ListNodeServices(

@@ -33,6 +33,7 @@ if _version_not_supported:
 class KeyValueServiceStub(object):
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     def __init__(self, channel):
@@ -81,6 +82,7 @@ class KeyValueServiceStub(object):
 class KeyValueServiceServicer(object):
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     def GetKeys(self, request, context):
@@ -126,7 +128,8 @@ class KeyValueServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def WatchKeys(self, request, context):
-        """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server.
+        """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
+        error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -181,6 +184,7 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
 class KeyValueService(object):
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     @staticmethod

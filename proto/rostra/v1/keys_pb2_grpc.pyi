@@ -29,6 +29,7 @@ GRPC_VERSION: str
 class KeyValueServiceStub:
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     @_typing.overload
@@ -48,12 +49,15 @@ class KeyValueServiceStub:
     StreamTransaction: _grpc.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     WatchKeys: _grpc.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]
-    """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server."""
+    """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
+    error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+    """
 
 @_typing.type_check_only
 class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -70,11 +74,14 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     StreamTransaction: _aio.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]  # type: ignore[assignment]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
     WatchKeys: _aio.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]  # type: ignore[assignment]
-    """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server."""
+    """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
+    error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+    """
 
 class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
     """KeyValueService reads and writes keys. A key is a sequence of bytes, usually UTF-8. Keys are ordered by their bytes. There are no folders:
     a prefix is only the first part of a key.
+    Keys and values are bytes. In Node.js, pass Buffer.from("shop/url"): a string would be read as Base64, and name another key.
     """
 
     @_abc_1.abstractmethod
@@ -131,6 +138,8 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _keys_pb2.WatchKeysRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_keys_pb2.WatchKeysResponse], _abc.AsyncIterator[_keys_pb2.WatchKeysResponse]]:
-        """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server."""
+        """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
+        error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
+        """
 
 def add_KeyValueServiceServicer_to_server(servicer: KeyValueServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -1,9 +1,10 @@
-"""CatalogService: single reads and writes. Converts between proto and domain types."""
+"""CatalogService: single reads and writes, and the watch of a service. Converts between proto and domain types."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import Any, Final, TypeVar
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from typing import Any, Final, TypeAlias, TypeVar
 
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
@@ -13,12 +14,12 @@ from rostra.catalog.discovery.wan_keys import mirror_key_change
 from rostra.catalog.serving.agreement import ServerAgreement
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.audit_log import Recording
-from rostra.catalog.serving.datacenters import in_any_datacenter
+from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
-from rostra.catalog.store.visibility import sees_check, sees_node, sees_service
+from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
@@ -31,6 +32,7 @@ from rostra.common.model.proto import (
     autopilot_change_from_proto,
     autopilot_state_to_proto,
     check_to_proto,
+    consistency_from_proto,
     coordinate_update_from_proto,
     coordinates_to_proto,
     deregistration_from_proto,
@@ -65,6 +67,7 @@ _OF_KEYS: Final = {
 }
 
 Record = TypeVar("Record")
+InstancesRequest: TypeAlias = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
 
 
 class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
@@ -211,10 +214,32 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def ListServiceInstances(
         self, request: catalog_pb2.ListServiceInstancesRequest, context: Any
     ) -> catalog_pb2.ListServiceInstancesResponse:
-        if not request.service:
-            raise BadRequest("Missing service name", field="service")
-        wanted = _wanted(request.options, self._schemas.instance)
-        meta, caller = await self._read(request.header, request.options, lambda: (Topic(TopicKind.SERVICE, fold(request.service)),))
+        topic, wanted = _service_topic(request), _wanted(request.options, self._schemas.instance)
+        meta, caller = await self._read(request.header, request.options, lambda: (topic,))
+        return catalog_pb2.ListServiceInstancesResponse(instances=await self._instances(request, caller, wanted), meta=meta)
+
+    @stream_in_any_datacenter(CatalogServiceStub)
+    async def WatchServiceInstances(
+        self, request: catalog_pb2.WatchServiceInstancesRequest, context: Any
+    ) -> AsyncIterator[catalog_pb2.WatchServiceInstancesResponse]:
+        topic, wanted = _service_topic(request), _wanted(request.options, self._schemas.instance)
+        consistency = consistency_from_proto(request.options.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        more, read_at, sent = asyncio.Event(), None, None
+        async with self._reads.waking(more, topic):
+            while await more.wait():
+                more.clear()
+                await self._reads.wait_for_leader(consistency, timeout_s(request.header))
+                caller = await self._access.caller()
+                index = queries.last_change(self._state, (topic,))
+                if (version := (index, visible_set(caller, CATALOG))) == read_at:
+                    continue  # every login wakes every watch
+                read_at, meta = version, self._reads.meta(index, consistency)
+                if (instances := await self._instances(request, caller, wanted)) != sent:
+                    sent = instances
+                    yield catalog_pb2.WatchServiceInstancesResponse(instances=instances, meta=meta)
+
+    async def _instances(self, request: InstancesRequest, caller: Caller, wanted: Predicate | None) -> list[catalog_pb2.ServiceInstance]:
         found = queries.instances(
             self._state.store,
             request.service,
@@ -226,8 +251,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         def sees(instance: ServiceInstance) -> bool:
             return sees_service(caller, instance.node.name, instance.service.name)
 
-        instances = await _messages(found, instance_to_proto, sees, wanted)
-        return catalog_pb2.ListServiceInstancesResponse(instances=instances, meta=meta)
+        return await _messages(found, instance_to_proto, sees, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListNodeServices(self, request: catalog_pb2.ListNodeServicesRequest, context: Any) -> catalog_pb2.ListNodeServicesResponse:
@@ -327,6 +351,12 @@ def _operation(request: catalog_pb2.AuthorizeOperationRequest) -> GossipOperatio
         return GossipOperation(request.operation)
     except ValueError:
         raise BadRequest(f"operation {request.operation} is not one that this version knows", field="operation") from None
+
+
+def _service_topic(request: InstancesRequest) -> Topic:
+    if not request.service:
+        raise BadRequest("Missing service name", field="service")
+    return Topic(TopicKind.SERVICE, fold(request.service))
 
 
 def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:

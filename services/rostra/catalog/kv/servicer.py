@@ -26,9 +26,8 @@ from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name, rule_prefix
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.proto_keys import key_value_to_proto, transaction_from_proto, transaction_result_to_proto
-from rostra.common.model.topics import ACCESS_TOPIC, key_topic, keys_topic
+from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import count_refusal
-from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import for_each
 from rostra.errors import BadRequest, Conflict, PermissionDenied
@@ -215,11 +214,10 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         forget = publisher.listen(more.set)
         cursor: int | None = request.after.index if request.HasField("after") and request.after.cluster_id == scope else None
         try:
-            async with StreamTasks() as tasks:
-                if self._access.is_on:
-                    tasks.start(self._wake_if_rights_change(more), "catalog: watch of keys, rights")
+            async with self._reads.waking(more):
                 while True:
                     more.clear()
+                    await self._reads.wait_for_leader(Consistency.DEFAULT, timeout_s(request.header))
                     before = scope
                     caller, scope = await self._watcher(request)
                     deltas = publisher.after(cursor) if cursor is not None and scope == before else None
@@ -251,11 +249,6 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         visible = caller.visible_set(Resource.KEY)
         sees_all = visible == unrestricted().visible_set(Resource.KEY)
         return caller, self._driver.cluster_id if sees_all else f"{self._driver.cluster_id}/{visible}"
-
-    async def _wake_if_rights_change(self, event: asyncio.Event) -> None:
-        while True:
-            event.set()
-            await self._driver.publications.changed((ACCESS_TOPIC,))
 
     def _check_list(self, caller: Caller, prefix: bytes) -> None:
         """Raises ``PermissionDenied`` if the key list policy is on, and the caller may not list the keys with this prefix."""

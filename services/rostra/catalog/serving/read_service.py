@@ -1,9 +1,10 @@
-"""What the unary reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the answer is."""
+"""What the reads of all servicers share: wait until the state is fresh and has changed, and say how fresh the answer is."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from typing import Final
 
 from rostra.catalog.serving.access_control import RESTORING
@@ -12,6 +13,7 @@ from rostra.common.access.caller import Caller
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.proto import consistency_from_proto
 from rostra.common.model.topics import ACCESS_TOPIC, Topic
+from rostra.common.rpc.stream_tasks import StreamTasks
 from rostra.errors import NotReady, Unavailable
 from rostra.v1 import common_pb2
 
@@ -67,6 +69,28 @@ class FreshReads:
             except TimeoutError:
                 await self.wait(consistency, timeout_s)
         return self.meta(index(), consistency)
+
+    @asynccontextmanager
+    async def waking(self, event: asyncio.Event, *topics: Topic) -> AsyncIterator[None]:
+        """For a watch: sets ``event`` whenever one of the topics, a right or the leader changes during the block."""
+
+        async def wake() -> None:
+            while True:
+                event.set()
+                await self._driver.publications.changed((*topics, ACCESS_TOPIC))
+
+        forget = self._leadership.listen(event.set)
+        try:
+            async with StreamTasks() as tasks:
+                tasks.start(wake(), "catalog: changes for a watch")
+                yield
+        finally:
+            forget()
+
+    async def wait_for_leader(self, consistency: Consistency, timeout_s: float | None) -> None:
+        """``wait`` if no leader is known. A watch must end then: its silence would say that nothing has changed."""
+        if not self._leadership.current.leader:
+            await self.wait(consistency, timeout_s)
 
     def contact_after_wait(self, consistency: Consistency) -> Contact:
         """How fresh an answer is that is read right after ``wait``. Unless it is stale, the leader has just confirmed it."""

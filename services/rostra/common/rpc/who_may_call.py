@@ -161,6 +161,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "ListNodes": _everywhere(Token("node:read"), "GET /v1/catalog/nodes", READ),
         "ListServices": _everywhere(Token("service:read"), "GET /v1/catalog/services", READ),
         "ListServiceInstances": _everywhere(Token("node:read, service:read"), "GET /v1/catalog/service/*, GET /v1/health/service/*", READ),
+        "WatchServiceInstances": _everywhere(Token("node:read, service:read"), "GET /v1/catalog/service/*, GET /v1/health/service/*", READ),
         "ListNodeServices": _everywhere(Token("node:read, service:read"), "GET /v1/catalog/node/*, GET /v1/catalog/node-services/*", READ),
         "ListInventory": _everywhere(Token("node:read, service:read"), "GET /v1/internal/ui/services", READ),
         "GetUsage": _everywhere(Token("operator:read"), "GET /v1/operator/usage", READ),

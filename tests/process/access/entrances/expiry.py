@@ -32,6 +32,7 @@ PUT /v1/acl/policy {"Name":"afterwards"}
 IN_ELECTIONS: Final = (b"No cluster leader", b"rpc error getting client: the leader did not answer in time")
 """A busy machine causes elections. An agent gives the second answer until it has heard that there is no leader."""
 STREAMS: Final = (
+    "CatalogService/WatchServiceInstances",
     "CatalogStreamService/Watch",
     "KeyValueService/WatchKeys",
     "AclReplicationService/WatchAclRecords",

@@ -123,7 +123,7 @@ def _watch() -> Sample:
 
 
 def _shared() -> Iterator[Sample]:
-    endless = ("WatchKeys", "Elect", "RegisterProgram", "WatchAclRecords")
+    endless = ("WatchKeys", "WatchServiceInstances", "Elect", "RegisterProgram", "WatchAclRecords")
     own = ("RemoveServer", "HandOverLeadership", "RestoreSnapshot")
     for name, method in METHODS.items():
         if not name.startswith(OF_THE_NODE) and method.name in REQUESTS and method.name not in own:

@@ -90,6 +90,7 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "ListInventory": {},
     "GetUsage": {},
     "ListServiceInstances": {"service": "web"},
+    "WatchServiceInstances": {"service": "web"},
     "ListNodeServices": {"node": "n1"},
     "ListChecks": {"node": "n1"},
     "GetKeys": {"keys": [b"app/x"]},

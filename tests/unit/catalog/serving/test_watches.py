@@ -1,0 +1,110 @@
+"""The watch of a service, and how it and the watch of keys end."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import grpc
+import pytest
+from grpc import aio
+
+from rostra.catalog.discovery import servicer
+from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
+from rostra.common.rpc.caller import acting_for
+from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
+from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
+from rostra.v1.keys_pb2 import WatchKeysRequest
+from rostra.v1.keys_pb2_grpc import KeyValueServiceStub
+
+from ..conftest import World, stop
+from ..guarded import MANAGEMENT, settings, start, token
+from .test_rights_in_services import change_rules, delete_token
+
+WEB = 'service "web" { policy = "read" } '
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    world = await start(settings(tmp_path))
+    yield world
+    await stop(world.task)
+
+
+def watch(world: World, secret: str = MANAGEMENT, service: str = "web", **fields: Any) -> Any:
+    request = WatchServiceInstancesRequest(service=service, **fields)
+    return CatalogServiceStub(world.channel).WatchServiceInstances(request, metadata=(("x-consul-token", secret),))
+
+
+async def nodes(call: Any) -> list[str]:
+    return [each.node.name for each in (await call.read()).instances]
+
+
+async def status(call: Any) -> grpc.StatusCode:
+    with pytest.raises(aio.AioRpcError) as ended:
+        await call.read()
+    return ended.value.code()
+
+
+async def offer(world: World, node: str, *tags: str, checks: tuple[Check, ...] = ()) -> int:
+    return await world.role.writes.write(Registration(Node(node, "10.0.0.2"), service=Service("web", "web", tags=tags), checks=checks))
+
+
+async def test_each_change_brings_the_whole_list(world: World) -> None:
+    call = watch(world, service="WEB")
+    assert await nodes(call) == ["n1"]
+    index = await offer(world, "n2")
+    message = await call.read()
+    assert (len(message.instances), message.meta.index) == (2, index)
+    for gone, left in (("n1", ["n2"]), ("n2", [])):
+        await world.role.writes.write(Deregistration(gone))
+        assert await nodes(call) == left
+    call.cancel()
+
+
+@pytest.mark.parametrize("fields", [{"tags": ["new"]}, {"passing_only": True}, {"options": {"filter": "new in Service.Tags"}}])
+async def test_a_change_outside_the_selection_sends_nothing(world: World, fields: dict[str, Any]) -> None:
+    call = watch(world, **fields)
+    assert await nodes(call) == []
+    await offer(world, "n2", checks=(Check("n2", "critical", "critical"),))
+    await offer(world, "n3", "new")
+    assert await nodes(call) == ["n3"]
+    call.cancel()
+
+
+async def test_the_list_follows_the_rights_and_ends_with_the_token(world: World) -> None:
+    secret = await token(world, WEB + 'node "n1" { policy = "read" }')
+    call = watch(world, secret)
+    assert await nodes(call) == ["n1"]
+    await offer(world, "n2")
+    await change_rules(world, secret, WEB + 'node "n2" { policy = "read" }')
+    assert await nodes(call) == ["n2"]
+    await delete_token(world, secret)
+    assert await status(call) is grpc.StatusCode.PERMISSION_DENIED
+
+
+async def test_a_bad_request_and_a_list_that_is_too_long_end_it(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert await status(watch(world, "unknown")) is grpc.StatusCode.PERMISSION_DENIED
+    assert await status(watch(world, service="")) is grpc.StatusCode.INVALID_ARGUMENT
+    assert await status(watch(world, options={"filter": "Nonsense == 1"})) is grpc.StatusCode.INVALID_ARGUMENT
+    monkeypatch.setattr(servicer, "MAX_ANSWER_BYTES", 10)
+    assert await status(watch(world)) is grpc.StatusCode.UNIMPLEMENTED
+
+
+async def test_watches_outlast_an_election_and_end_without_a_leader(world: World) -> None:
+    with acting_for(MANAGEMENT):
+        keys = KeyValueServiceStub(world.channel).WatchKeys(WatchKeysRequest(key=b"app/", with_prefix=True))
+        service, stale = watch(world), watch(world, options={"consistency": "CONSISTENCY_STALE"})
+        for call in (keys, service, stale):
+            await call.read()
+    world.consensus.lead(0)
+    await world.until(lambda: not world.role.leadership.current.leader)
+    world.consensus.lead(2)
+    await offer(world, "n2")
+    assert await nodes(service) == await nodes(stale) == ["n1", "n2"]
+    world.consensus.lead(0)
+    assert await status(keys) is await status(service) is grpc.StatusCode.UNAVAILABLE
+    world.consensus.do(Deregistration("n1"))
+    assert await nodes(stale) == ["n2"]
+    stale.cancel()
