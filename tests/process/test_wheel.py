@@ -167,6 +167,12 @@ def test_the_installed_command_runs_a_dev_agent(installed: Installed, tmp_path: 
         agent.stop()
 
 
+def test_the_installed_command_writes_the_contracts(installed: Installed, tmp_path: Path) -> None:
+    paths = must([str(installed.environment / "bin" / "rostra"), "proto", "."], tmp_path).splitlines()
+    assert "rostra/v1/catalog.proto" in paths
+    assert [path for path in paths if (tmp_path / path).read_bytes() != (ROOT / "proto" / path).read_bytes()] == []
+
+
 def test_the_package_says_its_version_and_is_a_command(installed: Installed) -> None:
     version = installed.run("import rostra; print(rostra.__version__)").strip()
     assert version in installed.run("import runpy, sys; sys.argv = ['rostra', 'version']; runpy.run_module('rostra', run_name='__main__')")

@@ -127,6 +127,7 @@ TOOLS = {
     "keygen": "Make a key for gossip encryption",
     "move back": "Give a data folder back to Consul, with the services that rostra has now",
     "move check": "Show what a move from Consul would lose, and what to set",
+    "proto": "Write the .proto files of the gRPC API, to make stubs for any language",
     "snapshot inspect": "Check a saved file and show what is in it",
     "snapshot keygen": "Make a key for sealed backups",
     "snapshot list": "List the backups in a folder or a bucket",

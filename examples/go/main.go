@@ -1,0 +1,132 @@
+// Registers, finds and watches a service, or watches a key. docs/guides/use/grpc.md shows how to build it.
+//
+//	discover register NAME PORT | find NAME | watch NAME | key KEY
+//
+// It reads CONSUL_GRPC_ADDR and CONSUL_HTTP_TOKEN. With CONSUL_CACERT, it uses TLS.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	rostrav1 "rostra/v1"
+)
+
+func main() {
+	log.SetFlags(0)
+	conn, args := connect(), os.Args[1:]
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(context.Background(), "x-consul-token", os.Getenv("CONSUL_HTTP_TOKEN"))
+	short, cancel := context.WithTimeout(ctx, 30*time.Second) // for single calls; a watch has no deadline
+	defer cancel()
+	switch {
+	case len(args) == 3 && args[0] == "register":
+		port, err := strconv.ParseUint(args[2], 10, 16)
+		must(err)
+		service := &rostrav1.Service{Id: args[1] + "-" + args[2], Name: args[1], Port: uint32(port)}
+		answer, err := rostrav1.NewAgentServiceClient(conn).RegisterService(short, &rostrav1.RegisterServiceRequest{Service: service})
+		must(err)
+		fmt.Println("registered", answer.ServiceId)
+	case len(args) == 2 && args[0] == "find":
+		request := &rostrav1.ListServiceInstancesRequest{Service: args[1], PassingOnly: true}
+		answer, err := rostrav1.NewCatalogServiceClient(conn).ListServiceInstances(short, request)
+		must(err)
+		show(args[1], answer.Instances)
+	case len(args) == 2 && args[0] == "watch":
+		keepOpen(func() error { return watchService(ctx, conn, args[1]) })
+	case len(args) == 2 && args[0] == "key":
+		keepOpen(func() error { return watchKey(ctx, conn, args[1]) })
+	default:
+		log.Fatal("usage: discover register NAME PORT | find NAME | watch NAME | key KEY")
+	}
+}
+
+// connect uses Dial and WithInsecure, which old and new versions of gRPC have.
+func connect() *grpc.ClientConn {
+	address, security := os.Getenv("CONSUL_GRPC_ADDR"), grpc.WithInsecure()
+	if address == "" {
+		address = "127.0.0.1:8502"
+	}
+	if authority := os.Getenv("CONSUL_CACERT"); authority != "" {
+		tls, err := credentials.NewClientTLSFromFile(authority, os.Getenv("CONSUL_TLS_SERVER_NAME"))
+		must(err)
+		security = grpc.WithTransportCredentials(tls)
+	}
+	conn, err := grpc.Dial(address, security)
+	must(err)
+	return conn
+}
+
+func watchService(ctx context.Context, conn *grpc.ClientConn, name string) error {
+	request := &rostrav1.WatchServiceInstancesRequest{Service: name, PassingOnly: true}
+	stream, err := rostrav1.NewCatalogServiceClient(conn).WatchServiceInstances(ctx, request)
+	if err != nil {
+		return err
+	}
+	for {
+		message, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		show(name, message.Instances)
+	}
+}
+
+func watchKey(ctx context.Context, conn *grpc.ClientConn, key string) error {
+	stream, err := rostrav1.NewKeyValueServiceClient(conn).WatchKeys(ctx, &rostrav1.WatchKeysRequest{Key: []byte(key)})
+	if err != nil {
+		return err
+	}
+	for {
+		message, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		if len(message.Changed) == 0 {
+			fmt.Println(key, "does not exist")
+		}
+		for _, record := range message.Changed {
+			fmt.Printf("%s = %s\n", record.Key, record.Value)
+		}
+	}
+}
+
+// keepOpen starts a watch again while the agent is away or busy. Other errors, such as a deleted token, end the program.
+func keepOpen(watch func() error) {
+	for {
+		err := watch()
+		if code := status.Code(err); code != codes.Unavailable && code != codes.ResourceExhausted {
+			log.Fatal(err)
+		}
+		fmt.Println("trying again:", status.Convert(err).Message())
+		time.Sleep(time.Second)
+	}
+}
+
+func show(name string, instances []*rostrav1.ServiceInstance) {
+	fmt.Print(name, ":")
+	for _, instance := range instances {
+		address := instance.Service.Address
+		if address == "" {
+			address = instance.Node.Address
+		}
+		fmt.Printf(" %s:%d", address, instance.Service.Port)
+	}
+	fmt.Println()
+}
+
+func must(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,57 @@
+// Registers, finds and watches a service, or watches a key. It needs the folder that `rostra proto proto` writes.
+//
+//   node discover.js register NAME PORT | find NAME | watch NAME | key KEY
+//
+// It reads CONSUL_GRPC_ADDR and CONSUL_HTTP_TOKEN. With CONSUL_CACERT, it uses TLS.
+const fs = require("node:fs");
+const grpc = require("@grpc/grpc-js");
+const loader = require("@grpc/proto-loader");
+
+const files = ["agent", "catalog", "keys"].map((name) => `rostra/v1/${name}.proto`);
+const { v1 } = grpc.loadPackageDefinition(loader.loadSync(files, { includeDirs: ["proto"], defaults: true })).rostra;
+
+const { CONSUL_GRPC_ADDR, CONSUL_HTTP_TOKEN, CONSUL_CACERT } = process.env;
+const security = CONSUL_CACERT ? grpc.credentials.createSsl(fs.readFileSync(CONSUL_CACERT)) : grpc.credentials.createInsecure();
+const connect = (Service) => new Service(CONSUL_GRPC_ADDR || "127.0.0.1:8502", security);
+const token = new grpc.Metadata();
+token.set("x-consul-token", CONSUL_HTTP_TOKEN || "");
+
+function fail(message) {
+  console.error(message);
+  process.exit(1);
+}
+
+function call(client, method, request, take) {
+  client[method](request, token, { deadline: Date.now() + 30_000 }, (error, answer) => (error ? fail(error.message) : take(answer)));
+}
+
+// Starts a watch again while the agent is away or busy. Other errors, such as a deleted token, end the program.
+function keepOpen(client, method, request, take) {
+  client[method](request, token).on("data", take).on("error", (error) => {
+    if (error.code !== grpc.status.UNAVAILABLE && error.code !== grpc.status.RESOURCE_EXHAUSTED) fail(error.message);
+    console.log("trying again:", error.details);
+    setTimeout(keepOpen, 1000, client, method, request, take);
+  });
+}
+
+const [command, name, port] = process.argv.slice(2);
+
+function show({ instances }) {
+  console.log(`${name}:`, ...instances.map(({ node, service }) => `${service.address || node.address}:${service.port}`));
+}
+
+if (command === "register" && port) {
+  const service = { id: `${name}-${port}`, name, port: Number(port) };
+  call(connect(v1.AgentService), "RegisterService", { service }, (answer) => console.log("registered", answer.serviceId));
+} else if (command === "find" && name) {
+  call(connect(v1.CatalogService), "ListServiceInstances", { service: name, passingOnly: true }, show);
+} else if (command === "watch" && name) {
+  keepOpen(connect(v1.CatalogService), "WatchServiceInstances", { service: name, passingOnly: true }, show);
+} else if (command === "key" && name) {
+  // A key is bytes. Without Buffer.from, the library would read the text as Base64.
+  keepOpen(connect(v1.KeyValueService), "WatchKeys", { key: Buffer.from(name) }, ({ changed }) => {
+    console.log(changed.length ? `${name} = ${changed[0].value}` : `${name} does not exist`);
+  });
+} else {
+  fail("usage: node discover.js register NAME PORT | find NAME | watch NAME | key KEY");
+}

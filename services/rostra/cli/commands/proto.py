@@ -1,0 +1,37 @@
+"""``rostra proto``: the contracts of the gRPC port, from which other languages make stubs. Asks no agent."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from importlib.resources import files
+from pathlib import Path
+
+from rostra.cli.flags import Parser
+from rostra.cli.output import print_line
+from rostra.errors import BadRequest
+
+BETWEEN_AGENTS = frozenset({"acl_replication.proto", "batch.proto", "catalog_stream.proto", "command.proto", "local.proto"})
+"""Programs do not need these, and no other file imports them."""
+
+
+def run(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "proto",
+        """
+        Writes the .proto files of the gRPC port to DIR/rostra/v1, and prints their paths. It replaces
+        files with the same names. Give DIR to protoc as the import path:
+
+            protoc -I proto --java_out=src $(rostra proto proto)
+        """,
+        arguments="DIR",
+        arguments_max=1,
+    )
+    options = parser.parse(arguments)
+    if not any(options.arguments):
+        raise BadRequest("Missing DIR argument")
+    folder = Path(options.arguments[0], "rostra", "v1")
+    folder.mkdir(parents=True, exist_ok=True)
+    for file in sorted(files("rostra.v1").iterdir(), key=str):
+        if file.name.endswith(".proto") and file.name not in BETWEEN_AGENTS:
+            (folder / file.name).write_bytes(file.read_bytes())
+            print_line(str(folder / file.name))

@@ -1,0 +1,70 @@
+"""The programs in Go and Node.js, at a server and a client agent of a cluster with access control and TLS."""
+
+from __future__ import annotations
+
+import signal
+import subprocess
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+from tests.process.admission.machines import SOON_S, site_in
+from tests.process.harness.program import Program
+from tests.support.waiting import eventually
+
+from .programs import go_program, node_program, pointed, running, write_contracts
+
+pytestmark = [pytest.mark.process, pytest.mark.interop]
+
+TLS = "-hcl=tls { grpc { use_auto_cert = true } }"
+
+
+@pytest.mark.parametrize("build", [go_program, node_program])
+def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(build: Callable[[Path], Program], tmp_path: Path) -> None:
+    program = build(tmp_path / "program")
+    with site_in(tmp_path, TLS) as site, ExitStack() as stack:
+        server = site.first("one")
+        client = site.machine("two").start(f"-invite={server.invite()}").serves()
+        rules = 'service "web" { policy = "write" } node_prefix "" { policy = "read" } key "shop/url" { policy = "read" }'
+        server.api.put("/v1/acl/policy", {"Name": "web", "Rules": rules}).raise_for_status()
+        token = server.api.put("/v1/acl/token", {"Policies": [{"Name": "web"}]}).json()
+        authority = server.data / "admission" / "authority.pem"
+        at_server, at_client = (
+            pointed(program, f"{each.host}:{site.ports.grpc}", token["SecretID"], authority) for each in (server, client)
+        )
+        services = [stack.enter_context(running(each, tmp_path, "watch", "web")) for each in (at_server, at_client)]
+        key = stack.enter_context(running(at_client, tmp_path, "key", "shop/url"))
+        key.wait_for_line("^shop/url does not exist$", SOON_S)
+        server.api.put("/v1/kv/shop/url", "blue").raise_for_status()
+        key.wait_for_line("^shop/url = blue$", SOON_S)
+
+        for watch in services:
+            watch.wait_for_line("^web:$", SOON_S)
+        assert at_client.run(tmp_path, "register", "web", "8080").stdout == "registered web-8080\n"
+        for watch in services:
+            watch.wait_for_line(f"^web: {client.host}:8080$", SOON_S)
+        assert at_server.run(tmp_path, "find", "web").stdout == f"web: {client.host}:8080\n"
+        refused = at_client.run(tmp_path, "register", "db", "5432")
+        assert (refused.returncode, "lacks permission" in refused.stderr) == (1, True), refused.stderr
+
+        server.processes[-1].send(signal.SIGTERM)
+        for watch in (*services, key):
+            watch.wait_for_line("^trying again: ", SOON_S)
+        server.processes[-1].wait(SOON_S)
+        server.start().serves()
+        server.api.put("/v1/kv/shop/url", "green").raise_for_status()
+        key.wait_for_line("^shop/url = green$", SOON_S)
+        eventually(lambda: all(watch.lines[-1].startswith("web:") for watch in services), SOON_S, "the watches are open again")
+
+        server.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}").raise_for_status()
+        for watch in (*services, key):
+            assert (watch.wait(SOON_S), "ACL not found" in watch.errors[-1]) == (1, True), watch.output
+
+
+@pytest.mark.interop("protoc")
+def test_each_message_gets_a_class_of_its_own_in_java(tmp_path: Path) -> None:
+    """protoc fails if two classes have one name."""
+    subprocess.run(["protoc", f"-I{tmp_path}/proto", f"--java_out={tmp_path}", *write_contracts(tmp_path)], check=True)
+    assert "class Registration " in (tmp_path / "rostra/v1/Registration.java").read_text()
