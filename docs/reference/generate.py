@@ -179,7 +179,7 @@ def grpc() -> Page:
         "doors (sockets in the data folder). Port 8502 also has Envoy's `StreamAggregatedResources`, with which "
         "[any gRPC program finds services](../guides/use/xds.md). "
         "Messages are explained field by field in [`proto/rostra/v1`](../../proto/rostra/v1); "
-        "[gRPC from Python](../guides/use/grpc.md) shows how to call them."
+        "[gRPC from any language](../guides/use/grpc.md) shows how to call them."
     )
     for file in _contracts():
         comments = {tuple(place.path): " ".join(place.leading_comments.split()) for place in file.source_code_info.location}

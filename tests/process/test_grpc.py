@@ -5,6 +5,8 @@ from __future__ import annotations
 import queue
 import threading
 from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
 
 import dns.message
 import dns.rdatatype
@@ -16,8 +18,10 @@ from google.protobuf.message import Message
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
+from rostra.standard.status_pb2 import BadRequest, Status
 from rostra.v1 import agent_pb2, agent_pb2_grpc, catalog_pb2, catalog_pb2_grpc, dns_pb2, dns_pb2_grpc, gossip_pb2, gossip_pb2_grpc
-from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_STALE, Hello, ReadOptions
+from rostra.v1.common_pb2 import CONSISTENCY_CONSISTENT, CONSISTENCY_STALE, ErrorDetail, Hello, ReadOptions
+from tests.support.ports import Ports
 from tests.support.waiting import eventually
 
 from .harness.deployment import HOST, Deployment
@@ -106,6 +110,9 @@ def test_a_refused_write_names_the_field(channel: grpc.Channel) -> None:
         catalog_pb2_grpc.CatalogServiceStub(channel).Register(registration("", "127.0.0.1"), timeout=LIMIT_S)
     assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert "node" in str(refused.value.details()).lower()
+    trailers = dict(refused.value.trailing_metadata())
+    (detail,) = Status.FromString(trailers["grpc-status-details-bin"]).details
+    assert BadRequest.FromString(detail.value).field_violations[0].field == ErrorDetail.FromString(trailers["rostra-error-bin"]).field != ""
 
 
 def test_members_are_listed_and_watched(node: Deployment, channel: grpc.Channel) -> None:
@@ -178,7 +185,8 @@ def test_dns_is_answered_over_grpc(node: Deployment, channel: grpc.Channel) -> N
 
 def test_health_says_alive_and_for_each_service_ready(channel: grpc.Channel) -> None:
     health = health_pb2_grpc.HealthStub(channel)
-    for service in ("", *sorted(PUBLIC)):
+    listed = {name for name in ProtoReflectionDescriptorDatabase(channel).get_services() if name.startswith("rostra.")}
+    for service in ("", "envoy.service.discovery.v3.AggregatedDiscoveryService", *sorted(PUBLIC | listed)):
         said = health.Check(health_pb2.HealthCheckRequest(service=service), timeout=LIMIT_S)
         assert said.status == health_pb2.HealthCheckResponse.SERVING, service
     with pytest.raises(grpc.RpcError) as unknown:
@@ -205,3 +213,21 @@ def test_what_is_not_public_is_not_reflected_either(channel: grpc.Channel) -> No
     services = set(ProtoReflectionDescriptorDatabase(channel).get_services())
     assert "rostra.v1.ConsensusService" not in services
     assert "rostra.v1.RaftService" not in services
+
+
+def test_a_client_agent_without_servers_is_alive_but_not_ready_and_ends_a_watch(tmp_path: Path) -> None:
+    ports = Ports.free()
+    flags = [f"-bind={HOST}", f"-data-dir={tmp_path}/data", '-hcl=performance { rpc_hold_timeout = "1s" }', *ports.flags()]
+    client = Deployment(tmp_path, "alone", ports, {"agent": ["agent", "-node=alone", *flags]})
+    try:
+        client.start_one("agent")
+        with grpc.insecure_channel(client.grpc_address) as channel:
+            check = partial(health_pb2_grpc.HealthStub(channel).Check, timeout=LIMIT_S, wait_for_ready=True)
+            said = [check(health_pb2.HealthCheckRequest(service=name)).status for name in ("", "rostra.v1.CatalogService")]
+            assert said == [health_pb2.HealthCheckResponse.SERVING, health_pb2.HealthCheckResponse.NOT_SERVING]
+            request = catalog_pb2.WatchServiceInstancesRequest(service="web")
+            with pytest.raises(grpc.RpcError) as ended:
+                next(catalog_pb2_grpc.CatalogServiceStub(channel).WatchServiceInstances(request, timeout=LIMIT_S))
+            assert ended.value.code() is grpc.StatusCode.UNAVAILABLE
+    finally:
+        client.stop()

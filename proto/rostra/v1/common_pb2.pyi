@@ -314,7 +314,7 @@ Global___ReadMeta: _TypeAlias = ReadMeta  # noqa: Y015
 @_typing.final
 class ErrorDetail(_message.Message):
     """ErrorDetail describes the error of a failed call, so that a client can raise the same error as the server. It is in the trailing metadata
-    "rostra-error-bin" or in a stream message.
+    "rostra-error-bin" or in a stream message. A call also has field and retry_after_ms in gRPC's standard error details.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

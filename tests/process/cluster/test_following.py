@@ -14,6 +14,7 @@ from typing import Any
 import grpc
 import pytest
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
+from opentelemetry.proto.trace.v1.trace_pb2 import Span
 
 from rostra.v1 import keys_pb2, keys_pb2_grpc
 from tests.support.ports import free_port
@@ -116,6 +117,30 @@ def test_each_process_logs_the_id(six: Deployment) -> None:
     await_lines(six, send(six, "PUT", "/v1/kv/a", status=403, **{"X-Consul-Token": "anonymous"}), "gateway", "catalog")
 
 
+def attributes(span: Span) -> dict[str, object]:
+    return {each.key: each.value.string_value or each.value.int_value for each in span.attributes}
+
+
+def server_span(collector: Collector, trace: str) -> Span:
+    (span,) = eventually(
+        lambda: [span for span, _ in collector.spans if span.trace_id.hex() == trace and span.kind == Span.SPAN_KIND_SERVER], 10.0
+    )
+    return span
+
+
+def test_a_span_has_no_unknown_path_and_a_refused_call_is_no_error_of_the_server(six: Deployment, collector: Collector) -> None:
+    by_http, by_grpc = uuid.uuid4().hex, uuid.uuid4().hex
+    send(six, "GET", f"/v1/none/{SECRET}", status=404, traceparent=f"00-{by_http}-00f067aa0ba902b7-01")
+    with grpc.insecure_channel(six.grpc_address) as channel, pytest.raises(grpc.RpcError):
+        keys_pb2_grpc.KeyValueServiceStub(channel).PutKey(
+            keys_pb2.PutKeyRequest(key=b"a"), metadata=[("traceparent", f"00-{by_grpc}-00f067aa0ba902b7-01")]
+        )
+    assert attributes(server_span(collector, by_http))["url.path"] == "/REDACTED"
+    span = server_span(collector, by_grpc)
+    wanted = {"rpc.system.name": "grpc", "rpc.method": "rostra.v1.KeyValueService/PutKey", "rpc.response.status_code": "PERMISSION_DENIED"}
+    assert ({key: value for key, value in attributes(span).items() if not key.startswith("rostra.")}, span.status.code) == (wanted, 0)
+
+
 def test_a_collector_gets_one_trace_from_three_processes(six: Deployment, collector: Collector) -> None:
     trace, parent = uuid.uuid4().hex, "00f067aa0ba902b7"
     name = send(six, "PUT", f"/v1/kv/a?token={SECRET}", VALUE, traceparent=f"00-{trace}-{parent}-01")
@@ -132,6 +157,9 @@ def test_a_collector_gets_one_trace_from_three_processes(six: Deployment, collec
     steps = {"gateway": "PUT /v1/kv/{key}", "catalog": "write KeyOperation", "consensus": "propose"}
     wanted = [(step, f"rostra-{role}", six.running[role].pid) for role, step in steps.items()]
     eventually(lambda: chain() == wanted, 10.0, "the collector has the three spans")
+    kinds = {span.name: span.kind for span, _ in collector.spans if span.trace_id.hex() == trace}
+    assert {name for name, kind in kinds.items() if kind != Span.SPAN_KIND_INTERNAL} == {steps["gateway"]}
+    assert attributes(server_span(collector, trace)).items() >= {("url.scheme", "http"), ("url.path", "/v1/kv/{key}")}
     assert name.encode() in collector.received
     assert SECRET.encode() not in collector.received
     assert VALUE.encode() not in collector.received

@@ -176,9 +176,15 @@ class Cycle(Reply):
         if self.step.span is None:
             self.step.trace = ""
             return
-        about: dict[str, str | int] = {"method": head.method, "route": head.route.path} if head.route else {"method": head.method}
+        about: dict[str, str | int] = {
+            "http.request.method": head.method or "_OTHER",
+            "url.scheme": "https" if self._protocol.is_tls else "http",
+            "url.path": head.route.path if head.route else "/REDACTED",  # the true path may have a key or a token
+        }
+        if head.route:
+            about["http.route"] = head.route.path
         if start:
-            about["status"] = int(start[9:12])
+            about["http.response.status_code"] = int(start[9:12])
         self.step.end(start[9:12].decode() if start[9:10] == b"5" else "", **about)
 
     def cancel(self) -> None:

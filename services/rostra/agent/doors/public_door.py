@@ -29,6 +29,7 @@ from rostra.common.rpc.rated_methods import with_rates
 from rostra.common.rpc.who_may_call import Listener
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.v1 import gossip_pb2_grpc
+from rostra.xds.resources import SERVICE as DISCOVERY_SERVICE
 
 FORWARDED_ROLES: Final = ("gossip", "catalog", "local")
 """If one of these roles runs in another process, the public gRPC door of the gateway forwards requests to it."""
@@ -77,6 +78,9 @@ def _public(assembly: Assembly, here: Readiness) -> tuple[Handlers, Readiness]:
     rated = with_rates(shown, assembly.rates, for_clients=True)
     if assembly.tokens is not None:
         rated = with_default_token(rated, assembly.tokens)
+    ready["rostra.v1.NodeService"] = lambda: True  # it reports on the roles, so it needs none of them
+    if (of_catalog := ready.get("rostra.v1.CatalogService")) is not None:
+        ready[DISCOVERY_SERVICE] = of_catalog
     return with_http_rules(rated, assembly.settings), {service: ask for service, ask in ready.items() if service in shown.services}
 
 

@@ -22,7 +22,7 @@ from rostra.common.rpc.followed_calls import for_call
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, health_handlers
 from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES, MAX_MESSAGE_BYTES
-from rostra.common.rpc.reflection import reflection_handler
+from rostra.common.rpc.reflection import reflection_handlers
 from rostra.common.rpc.targets import only_its_family, to_grpc
 from rostra.errors import AddressTaken, RostraError
 
@@ -96,7 +96,7 @@ class Door:
         handlers.merge(self._handlers)
         handlers.merge(health_handlers(self._readiness))
         methods = {path: self._counted(handler) for path, handler in handlers.methods.items()}
-        self._server.add_generic_rpc_handlers((_Table(methods, is_public=self._is_public), reflection_handler(handlers.services)))
+        self._server.add_generic_rpc_handlers((_Table(methods, is_public=self._is_public), *reflection_handlers(handlers.services)))
         for address in self.addresses:
             if address.startswith(f"{ALL_IPV4}:") and f"[::]{address.removeprefix(ALL_IPV4)}" in self.addresses:
                 continue  # gRPC takes "::" for both IP versions

@@ -5,15 +5,19 @@ The ID of the answer is in its trailing metadata. After initial metadata, the re
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import aclosing, contextmanager
-from typing import Any
+from typing import Any, Final
 
 import grpc
 
 from rostra.common.rpc.wrapping import behaviour_of, with_behaviour
 from rostra.common.tracing.steps import SPANS, STEP, Step, begin
 from rostra.common.tracing.traces import ID_KEY, PARENT_KEY, accept, parts
+
+_OF_SERVER: Final = ("UNKNOWN", "DEADLINE_EXCEEDED", "UNIMPLEMENTED", "INTERNAL", "UNAVAILABLE", "DATA_LOSS")
+"""The codes that OpenTelemetry counts as errors of a server's span."""
 
 
 def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is_public: bool) -> grpc.RpcMethodHandler[Any, Any] | None:
@@ -35,8 +39,15 @@ def for_call(path: str, handler: Any, metadata: Iterable[tuple[str, Any]], *, is
         STEP.set(step)
         try:
             yield answering
+        except (asyncio.CancelledError, GeneratorExit):
+            answering.error = answering.error or "CANCELLED"
+            raise
         finally:
-            step.end(answering.error)
+            if step.span is None:
+                step.end(answering.error)
+            else:
+                about = {"rpc.system.name": "grpc", "rpc.method": name, "rpc.response.status_code": answering.error or "OK"}
+                step.end(answering.error if answering.error in _OF_SERVER else "", **about)
 
     async def unary(request: Any, context: Any) -> Any:
         with step_of(context) as answering:

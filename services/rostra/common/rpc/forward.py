@@ -16,6 +16,7 @@ from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.handlers import Handlers
 from rostra.common.rpc.health import Readiness, is_serving
 from rostra.common.rpc.hold_time import HOLD_S
+from rostra.common.rpc.status import with_standard_details
 from rostra.common.rpc.stream_tasks import write_all
 from rostra.v1 import (
     acl_pb2,
@@ -109,7 +110,7 @@ async def _unary(call: Any, request: bytes, context: Any, limit_s: float) -> byt
     try:
         answer: bytes = await call(request, timeout=limit_s if remaining is None else remaining)
     except aio.AioRpcError as error:
-        await context.abort(error.code(), error.details() or "", tuple(error.trailing_metadata() or ()))
+        await _pass_on(error, context)
     return answer
 
 
@@ -119,8 +120,14 @@ async def _answers(call: Any, requests: Any, context: Any) -> AsyncGenerator[byt
         async for answer in call:
             yield answer
     except aio.AioRpcError as error:
-        await context.abort(error.code(), error.details() or "", tuple(error.trailing_metadata() or ()))
+        await _pass_on(error, context)
     finally:
         if pump is not None:
             pump.cancel()
         call.cancel()
+
+
+async def _pass_on(error: aio.AioRpcError, context: Any) -> None:
+    """Errors from a batch, from an older server or from the channel itself have no standard details yet."""
+    code, text = error.code(), error.details() or ""
+    await context.abort(code, text, with_standard_details(code, text, error.trailing_metadata() or ()))

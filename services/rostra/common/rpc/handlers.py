@@ -20,7 +20,7 @@ from prometheus_client import Counter, Gauge, Histogram
 from rostra.common.rpc.caller import take_token
 from rostra.common.rpc.long_calls import LONG_CALLS, USUAL_BYTES, can_block, is_blocking
 from rostra.common.rpc.request_lists import count_lists, has_counted_lists
-from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, grpc_status
+from rostra.common.rpc.status import DETAIL_KEY, detail_from_error, grpc_status, with_standard_details
 from rostra.common.rpc.time_slices import begin_request
 from rostra.common.tracing.steps import STEP, begin, kind_of
 from rostra.errors import BadRequest, PermissionDenied, RostraError
@@ -229,7 +229,7 @@ async def abort(service: str, method: str, error: Exception, context: Any) -> No
         count_refusal(service, method)
     if isinstance(error, RostraError):
         code, text = grpc_status(error), str(error)
-        trailing = ((DETAIL_KEY, detail_from_error(error).SerializeToString()),)
+        trailing = with_standard_details(code, text, [(DETAIL_KEY, detail_from_error(error).SerializeToString())])
     else:
         code, text = grpc.StatusCode.INTERNAL, "internal error"
         log.error("rpc failed", extra={"service": service, "method": method}, exc_info=error)

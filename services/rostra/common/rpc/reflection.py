@@ -1,4 +1,4 @@
-"""``grpc.reflection.v1alpha`` (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): describes the services of a door."""
+"""``grpc.reflection.v1`` (https://github.com/grpc/grpc/blob/master/doc/server-reflection.md): describes the services of a door."""
 
 from __future__ import annotations
 
@@ -15,23 +15,26 @@ from google.protobuf.descriptor_pb2 import FileDescriptorProto
 from rostra.standard import health_pb2, reflection_pb2
 from rostra.standard.reflection_pb2 import ServerReflectionRequest, ServerReflectionResponse
 
-SERVICE: Final = "grpc.reflection.v1alpha.ServerReflection"
-_STANDARD: Final = {"grpc.health.v1": health_pb2.DESCRIPTOR, "grpc.reflection.v1alpha": reflection_pb2.DESCRIPTOR}
+_PACKAGES: Final = ("grpc.reflection.v1", "grpc.reflection.v1alpha")
+"""They have the same messages. Many clients know only the second."""
+SERVICES: Final = tuple(f"{package}.ServerReflection" for package in _PACKAGES)
+_STANDARD: Final = {"grpc.health.v1": health_pb2.DESCRIPTOR, **dict.fromkeys(_PACKAGES, reflection_pb2.DESCRIPTOR)}
 """The files of ``rostra.standard``, by the package that clients know them in."""
 
 T = TypeVar("T")
 
 
-def reflection_handler(services: Iterable[str]) -> grpc.GenericRpcHandler:
-    """Lists itself and these services, except those without a description: of Envoy's, only the bytes are served."""
-    names = sorted(service for service in (*services, SERVICE) if _find(methodcaller("FindServiceByName", service)))
+def reflection_handlers(services: Iterable[str]) -> list[grpc.GenericRpcHandler]:
+    """They list themselves and these services, except those without a description: of Envoy's, only the bytes are served."""
+    names = sorted(service for service in (*services, *SERVICES) if _find(methodcaller("FindServiceByName", service)))
 
     async def answer(requests: AsyncIterator[ServerReflectionRequest], context: Any) -> AsyncIterator[ServerReflectionResponse]:
         async for request in requests:
             yield _answer(request, names)
 
     codec = ServerReflectionRequest.FromString, ServerReflectionResponse.SerializeToString
-    return grpc.method_handlers_generic_handler(SERVICE, {"ServerReflectionInfo": grpc.stream_stream_rpc_method_handler(answer, *codec)})
+    methods: dict[str, Any] = {"ServerReflectionInfo": grpc.stream_stream_rpc_method_handler(answer, *codec)}
+    return [grpc.method_handlers_generic_handler(service, methods) for service in SERVICES]
 
 
 def _answer(request: ServerReflectionRequest, services: Sequence[str]) -> ServerReflectionResponse:

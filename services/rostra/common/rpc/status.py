@@ -1,7 +1,8 @@
 """The table that maps errors to gRPC status codes and HTTP codes, and the conversion back to errors.
 
 A call returns an error as a status code, with the text as details and an ``ErrorDetail`` in the trailing metadata. So a client raises the
-same error as the server. Within a stream, the ``ErrorDetail`` is part of the message.
+same error as the server. Within a stream, the ``ErrorDetail`` is part of the message. Libraries of other languages read the same
+facts from the standard trailer.
 """
 
 from __future__ import annotations
@@ -9,16 +10,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import re
-from typing import Final, TypeVar
+from collections.abc import Iterable
+from typing import Any, Final, TypeVar
 
 import grpc
 from google.protobuf.message import DecodeError
 from grpc import aio
 
 from rostra import errors
+from rostra.standard.status_pb2 import BadRequest, RetryInfo, Status
 from rostra.v1 import common_pb2
 
 DETAIL_KEY: Final = "rostra-error-bin"
+STANDARD_KEY: Final = "grpc-status-details-bin"
+MAX_STANDARD_BYTES: Final = 2048
+"""A longer standard trailer is left out. It repeats the text, and a client drops the whole status if the trailers exceed 8 KiB."""
 
 CALL_FAILURES: Final = (aio.AioRpcError, aio.UsageError, asyncio.CancelledError)
 """What gRPC raises for a call."""
@@ -82,6 +88,23 @@ def detail_from_error(error: errors.RostraError) -> common_pb2.ErrorDetail:
         retry_after_ms=round(getattr(error, "retry_after_s", 0.0) * 1000),
         tried=getattr(error, "tried", ()),
     )
+
+
+def with_standard_details(code: grpc.StatusCode, text: str, trailers: Iterable[tuple[str, Any]]) -> tuple[tuple[str, Any], ...]:
+    """The trailers of a failed call, with ``google.rpc.BadRequest`` or ``RetryInfo`` if their ``ErrorDetail`` has a field or a delay."""
+    found, detail, status = dict(trailers), common_pb2.ErrorDetail(), Status(code=code.value[0], message=text)
+    with contextlib.suppress(DecodeError):
+        detail.ParseFromString(found.get(DETAIL_KEY, b""))
+    if detail.field:
+        invalid = BadRequest(field_violations=[BadRequest.FieldViolation(field=detail.field, description=text)])
+        status.details.add(type_url="type.googleapis.com/google.rpc.BadRequest", value=invalid.SerializeToString())
+    if detail.retry_after_ms:
+        seconds, ms = divmod(detail.retry_after_ms, 1000)
+        retry = RetryInfo(retry_delay=RetryInfo.Duration(seconds=seconds, nanos=ms * 1_000_000))
+        status.details.add(type_url="type.googleapis.com/google.rpc.RetryInfo", value=retry.SerializeToString())
+    if status.details and status.ByteSize() <= MAX_STANDARD_BYTES:
+        found[STANDARD_KEY] = status.SerializeToString()
+    return tuple(found.items())
 
 
 def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:

@@ -302,6 +302,9 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "Watch": _everywhere(Anybody("load balancers have no token")),
         "List": Row(None, None, None),
     },
+    "grpc.reflection.v1.ServerReflection": {
+        "ServerReflectionInfo": _everywhere(Anybody("the contracts are published")),
+    },
     "grpc.reflection.v1alpha.ServerReflection": {
         "ServerReflectionInfo": _everywhere(Anybody("the contracts are published")),
     },

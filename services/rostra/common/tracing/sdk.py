@@ -16,8 +16,8 @@ from rostra.common.tracing.traces import PARENT_KEY, TRACE_ID, parts
 from rostra.version import VERSION
 
 _PROPAGATOR: Final = TraceContextTextMapPropagator()
-_STANDARD: Final = {"method": "http.request.method", "route": "http.route", "status": "http.response.status_code"}
-"""The attributes for which the semantic conventions have a name. All others begin with ``rostra.``."""
+_STANDARD: Final = ("http.", "url.", "rpc.")
+"""Attributes that begin so are those of the semantic conventions. All others get the prefix ``rostra.``."""
 
 
 class Tracer:
@@ -40,7 +40,8 @@ class Tracer:
         """Implements ``StartSpan``."""
         request_id, parent = parts(trace)
         context = _PROPAGATOR.extract({PARENT_KEY: parent}) if parent else Context()
-        return _Span(self._tracer.start_span(name, context, SpanKind.SERVER), service, request_id)
+        kind = SpanKind.SERVER if service == "gateway" else SpanKind.INTERNAL  # tools count requests by the first kind
+        return _Span(self._tracer.start_span(name, context, kind), service, request_id)
 
     def shutdown(self) -> None:
         """Sends the last spans. It blocks, for long if the collector does not answer."""
@@ -60,7 +61,7 @@ class _Span:
         span = self._span
         if not span.is_recording():
             return
-        span.set_attributes({_STANDARD.get(name) or f"rostra.{name}": value for name, value in attributes.items()})
+        span.set_attributes({name if name.startswith(_STANDARD) else f"rostra.{name}": value for name, value in attributes.items()})
         if error:
             span.set_attribute("error.type", error)
             span.set_status(StatusCode.ERROR)

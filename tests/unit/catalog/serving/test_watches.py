@@ -34,7 +34,8 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
 
 def watch(world: World, secret: str = MANAGEMENT, service: str = "web", **fields: Any) -> Any:
     request = WatchServiceInstancesRequest(service=service, **fields)
-    return CatalogServiceStub(world.channel).WatchServiceInstances(request, metadata=(("x-consul-token", secret),))
+    with acting_for(secret):
+        return CatalogServiceStub(world.channel).WatchServiceInstances(request)
 
 
 async def nodes(call: Any) -> list[str]:

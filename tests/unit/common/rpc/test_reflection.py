@@ -14,16 +14,17 @@ from grpc_health.v1 import health_pb2
 from grpc_reflection.v1alpha import reflection_pb2
 
 from rostra.common.rpc.fields import is_repeated
-from rostra.common.rpc.reflection import SERVICE, reflection_handler
+from rostra.common.rpc.reflection import reflection_handlers
 from rostra.v1 import catalog_pb2
 
 CATALOG = "rostra.v1.CatalogService"
 HEALTH = "grpc.health.v1.Health"
+V1, V1ALPHA = "grpc.reflection.v1.ServerReflection", "grpc.reflection.v1alpha.ServerReflection"
 
 
-async def ask(**question: Any) -> Any:
-    details: Any = SimpleNamespace(method=f"/{SERVICE}/ServerReflectionInfo")
-    handler: Any = reflection_handler([CATALOG, HEALTH, "envoy.Undescribed"]).service(details)
+async def ask(service: str = V1, **question: Any) -> Any:
+    details: Any = SimpleNamespace(method=f"/{service}/ServerReflectionInfo")
+    handler: Any = next(filter(None, (each.service(details) for each in reflection_handlers([CATALOG, HEALTH, "envoy.Undescribed"]))))
     request = reflection_pb2.ServerReflectionRequest(**question)
 
     async def requests() -> AsyncIterator[Any]:
@@ -54,8 +55,11 @@ def shape(message: Any) -> list[tuple[object, ...]]:
     ]
 
 
-async def test_the_services_with_a_description_are_listed() -> None:
-    assert [each.name for each in (await ask(list_services="")).list_services_response.service] == [HEALTH, SERVICE, CATALOG]
+@pytest.mark.parametrize("service", [V1, V1ALPHA])
+async def test_the_services_with_a_description_are_listed(service: str) -> None:
+    assert [each.name for each in (await ask(service, list_services="")).list_services_response.service] == [HEALTH, V1, V1ALPHA, CATALOG]
+    (file,) = await files(file_containing_symbol=service)
+    assert file.service[0].method[0].input_type == f".{service}Request"
 
 
 @pytest.mark.parametrize("contract", [health_pb2, reflection_pb2])

@@ -18,12 +18,12 @@ def test_every_method_of_every_contract_has_a_row_and_every_row_a_method() -> No
     contracts = [health_pb2, reflection_pb2, *(importlib.import_module(f"rostra.v1.{name}") for name in names)]
     services = [service for contract in contracts for service in contract.DESCRIPTOR.services_by_name.values()]
     paths = {f"/{service.full_name}/{method.name}" for service in services for method in service.methods}
-    assert ROWS.keys() == paths | {f"/{SERVICE}/{METHOD}"}
+    assert ROWS.keys() == paths | {f"/{SERVICE}/{METHOD}", "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"}
 
 
 def test_health_and_reflection_are_open_because_every_door_serves_them_itself() -> None:
     own = [who for path, row in ROWS.items() if path.startswith("/grpc.") and not path.endswith("/List") for who in row[:3]]
-    assert len(own) == 9
+    assert len(own) == 12
     assert all(isinstance(who, Anybody) for who in own)
 
 
