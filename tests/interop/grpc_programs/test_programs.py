@@ -37,7 +37,7 @@ def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(build:
         services = [stack.enter_context(running(each, tmp_path, "watch", "web")) for each in (at_server, at_client)]
         key = stack.enter_context(running(at_client, tmp_path, "key", "shop/url"))
         key.wait_for_line("^shop/url does not exist$", SOON_S)
-        server.api.put("/v1/kv/shop/url", "blue").raise_for_status()
+        server.cli("kv", "put", "shop/url", "blue")
         key.wait_for_line("^shop/url = blue$", SOON_S)
 
         for watch in services:
@@ -54,7 +54,7 @@ def test_a_program_registers_finds_and_watches_until_its_token_is_deleted(build:
             watch.wait_for_line("^trying again: ", SOON_S)
         server.processes[-1].wait(SOON_S)
         server.start().serves()
-        server.api.put("/v1/kv/shop/url", "green").raise_for_status()
+        server.cli("kv", "put", "shop/url", "green")
         key.wait_for_line("^shop/url = green$", SOON_S)
         eventually(lambda: all(watch.lines[-1].startswith("web:") for watch in services), SOON_S, "the watches are open again")
 
