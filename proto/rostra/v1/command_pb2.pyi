@@ -53,6 +53,7 @@ class Command(_message.Message):
     ADMIT_NODE_FIELD_NUMBER: _builtins.int
     NOTE_MEMBER_FIELD_NUMBER: _builtins.int
     SET_SECRETS_FIELD_NUMBER: _builtins.int
+    HISTORY_FIELD_NUMBER: _builtins.int
     request_id: _builtins.bytes
     """Chosen by the client. A repeated request with the same ID gets the first result."""
     @_builtins.property
@@ -135,6 +136,10 @@ class Command(_message.Message):
     def set_secrets(self) -> Global___ClusterSecrets:
         """Replace the secrets of a cluster that admits its nodes. The epoch must follow the present one."""
 
+    @_builtins.property
+    def history(self) -> _keys_pb2.HistoryChange:
+        """Enable, disable or purge a history of keys. Needs level 4."""
+
     def __init__(
         self,
         *,
@@ -159,12 +164,13 @@ class Command(_message.Message):
         admit_node: Global___AdmitNode | None = ...,
         note_member: Global___NoteMember | None = ...,
         set_secrets: Global___ClusterSecrets | None = ...,
+        history: _keys_pb2.HistoryChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admit_node", b"admit_node", "author", b"author", "autopilot", b"autopilot", "begin_access", b"begin_access", "coordinate", b"coordinate", "create_session", b"create_session", "deregister", b"deregister", "destroy_session", b"destroy_session", "expire_tokens", b"expire_tokens", "group", b"group", "history", b"history", "key", b"key", "kind", b"kind", "note_member", b"note_member", "register", b"register", "remove_access", b"remove_access", "remove_query", b"remove_query", "request_id", b"request_id", "restore", b"restore", "set_access", b"set_access", "set_query", b"set_query", "set_secrets", b"set_secrets", "transaction", b"transaction"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node", "note_member", "set_secrets"]  # noqa: Y015
+    _WhichOneofReturnType_kind: _TypeAlias = _typing.Literal["register", "deregister", "group", "autopilot", "restore", "coordinate", "key", "transaction", "create_session", "destroy_session", "set_access", "remove_access", "begin_access", "expire_tokens", "set_query", "remove_query", "admit_node", "note_member", "set_secrets", "history"]  # noqa: Y015
     _WhichOneofArgType_kind: _TypeAlias = _typing.Literal["kind", b"kind"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_kind) -> _WhichOneofReturnType_kind | None: ...
 
@@ -802,6 +808,8 @@ class StateFrame(_message.Message):
     ACCESS_BOOTSTRAP_FIELD_NUMBER: _builtins.int
     QUERY_FIELD_NUMBER: _builtins.int
     SECRETS_FIELD_NUMBER: _builtins.int
+    HISTORY_PREFIX_FIELD_NUMBER: _builtins.int
+    PAST_CHANGE_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def preamble(self) -> Global___StatePreamble:
         """The first frame."""
@@ -886,6 +894,14 @@ class StateFrame(_message.Message):
     def secrets(self) -> Global___AccessSecrets:
         """The secrets of a cluster that admits its nodes."""
 
+    @_builtins.property
+    def history_prefix(self) -> _keys_pb2.HistoryPrefix:
+        """A prefix whose keys have a history."""
+
+    @_builtins.property
+    def past_change(self) -> Global___PastChange:
+        """A change of a key with a history."""
+
     def __init__(
         self,
         *,
@@ -910,16 +926,60 @@ class StateFrame(_message.Message):
         access_bootstrap: Global___AccessBootstrap | None = ...,
         query: _queries_pb2.PreparedQuery | None = ...,
         secrets: Global___AccessSecrets | None = ...,
+        history_prefix: _keys_pb2.HistoryPrefix | None = ...,
+        past_change: Global___PastChange | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query", "secrets"]  # noqa: Y015
+    _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["preamble", "node", "service", "check", "topic_index", "result", "trailer", "autopilot", "staged", "key", "session", "lock_delay", "key_deletion", "policy", "role", "auth_method", "binding_rule", "token", "access_bootstrap", "query", "secrets", "history_prefix", "past_change"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___StateFrame: _TypeAlias = StateFrame  # noqa: Y015
+
+@_typing.final
+class PastChange(_message.Message):
+    """PastChange is a change of a key, with what the key was before it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PLACE_FIELD_NUMBER: _builtins.int
+    BEFORE_FIELD_NUMBER: _builtins.int
+    IS_FIRST_FIELD_NUMBER: _builtins.int
+    MODIFY_INDEX_FIELD_NUMBER: _builtins.int
+    MADE_FIELD_NUMBER: _builtins.int
+    place: _builtins.bytes
+    """The key, and the number that orders its changes (rostra.common.model.key_history)."""
+    is_first: _builtins.bool
+    """Whether what was before has been dropped."""
+    modify_index: _builtins.int
+    """Log index of the change, or of the restore that brought it."""
+    @_builtins.property
+    def before(self) -> _keys_pb2.KeyValue:
+        """Value, flags and modify index before the change; absent: the key did not exist, or is_first."""
+
+    @_builtins.property
+    def made(self) -> _keys_pb2.KeyVersion:
+        """Index, time and author of the version that the change made."""
+
+    def __init__(
+        self,
+        *,
+        place: _builtins.bytes = ...,
+        before: _keys_pb2.KeyValue | None = ...,
+        is_first: _builtins.bool = ...,
+        modify_index: _builtins.int = ...,
+        made: _keys_pb2.KeyVersion | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["before", b"before", "made", b"made"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["before", b"before", "is_first", b"is_first", "made", b"made", "modify_index", b"modify_index", "place", b"place"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PastChange: _TypeAlias = PastChange  # noqa: Y015
 
 @_typing.final
 class LockDelay(_message.Message):

@@ -125,6 +125,34 @@ CATALOG_VERB_DELETE_CAS: CatalogVerb.ValueType  # 5
 """Remove if the modify index is that in the record."""
 Global___CatalogVerb: _TypeAlias = CatalogVerb  # noqa: Y015
 
+class _HistoryVerb:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _HistoryVerbEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_HistoryVerb.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    HISTORY_VERB_UNSPECIFIED: _HistoryVerb.ValueType  # 0
+    """Refused."""
+    HISTORY_VERB_ENABLE: _HistoryVerb.ValueType  # 1
+    """Begin the history of a prefix, or change how many versions it keeps."""
+    HISTORY_VERB_DISABLE: _HistoryVerb.ValueType  # 2
+    """End the history of a prefix, and drop its versions."""
+    HISTORY_VERB_PURGE: _HistoryVerb.ValueType  # 3
+    """Drop all versions of a key but the newest."""
+
+class HistoryVerb(_HistoryVerb, metaclass=_HistoryVerbEnumTypeWrapper):
+    """HistoryVerb says what to do with a history."""
+
+HISTORY_VERB_UNSPECIFIED: HistoryVerb.ValueType  # 0
+"""Refused."""
+HISTORY_VERB_ENABLE: HistoryVerb.ValueType  # 1
+"""Begin the history of a prefix, or change how many versions it keeps."""
+HISTORY_VERB_DISABLE: HistoryVerb.ValueType  # 2
+"""End the history of a prefix, and drop its versions."""
+HISTORY_VERB_PURGE: HistoryVerb.ValueType  # 3
+"""Drop all versions of a key but the newest."""
+Global___HistoryVerb: _TypeAlias = HistoryVerb  # noqa: Y015
+
 @_typing.final
 class KeyValue(_message.Message):
     """KeyValue is a key with its value."""
@@ -990,6 +1018,364 @@ class StreamTransactionResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___StreamTransactionResponse: _TypeAlias = StreamTransactionResponse  # noqa: Y015
+
+@_typing.final
+class KeyVersion(_message.Message):
+    """KeyVersion is what a key was from one change on."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    TIME_NS_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    FLAGS_FIELD_NUMBER: _builtins.int
+    AUTHOR_KIND_FIELD_NUMBER: _builtins.int
+    ACCESSOR_ID_FIELD_NUMBER: _builtins.int
+    AUTHOR_NAME_FIELD_NUMBER: _builtins.int
+    RESTORED_FIELD_NUMBER: _builtins.int
+    key: _builtins.bytes
+    """The key."""
+    index: _builtins.int
+    """Log index of the change. If its time is unknown: the modify index that the key had."""
+    time_ns: _builtins.int
+    """The leader's clock at the change, in nanoseconds since 1970; 0: unknown, because the change is older than the history."""
+    deleted: _builtins.bool
+    """Whether the change removed the key."""
+    value: _builtins.bytes
+    """The value; empty with without_values."""
+    size: _builtins.int
+    """Bytes of the value."""
+    flags: _builtins.int
+    """The flags."""
+    author_kind: _common_pb2.AuthorKind.ValueType
+    """What caused the change."""
+    accessor_id: _builtins.str
+    """The author's token; empty: none."""
+    author_name: _builtins.str
+    """The name that this token had at the change; empty: none."""
+    restored: _builtins.bool
+    """Whether the version came from a backup. Its index is then one of the log that was saved."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.bytes = ...,
+        index: _builtins.int = ...,
+        time_ns: _builtins.int = ...,
+        deleted: _builtins.bool = ...,
+        value: _builtins.bytes = ...,
+        size: _builtins.int = ...,
+        flags: _builtins.int = ...,
+        author_kind: _common_pb2.AuthorKind.ValueType = ...,
+        accessor_id: _builtins.str = ...,
+        author_name: _builtins.str = ...,
+        restored: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["accessor_id", b"accessor_id", "author_kind", b"author_kind", "author_name", b"author_name", "deleted", b"deleted", "flags", b"flags", "index", b"index", "key", b"key", "restored", b"restored", "size", b"size", "time_ns", b"time_ns", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___KeyVersion: _TypeAlias = KeyVersion  # noqa: Y015
+
+@_typing.final
+class HistoryPrefix(_message.Message):
+    """HistoryPrefix is a prefix whose keys have a history."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PREFIX_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_NS_FIELD_NUMBER: _builtins.int
+    prefix: _builtins.bytes
+    """The prefix; empty: all keys."""
+    keep: _builtins.int
+    """Versions that are kept of each key, the present one included."""
+    complete_from: _builtins.int
+    """Nothing is known of the keys before this log index. Single keys may have a later limit."""
+    complete_from_ns: _builtins.int
+    """The leader's clock at that index, in nanoseconds since 1970."""
+    def __init__(
+        self,
+        *,
+        prefix: _builtins.bytes = ...,
+        keep: _builtins.int = ...,
+        complete_from: _builtins.int = ...,
+        complete_from_ns: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete_from", b"complete_from", "complete_from_ns", b"complete_from_ns", "keep", b"keep", "prefix", b"prefix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryPrefix: _TypeAlias = HistoryPrefix  # noqa: Y015
+
+@_typing.final
+class ListKeyVersionsRequest(_message.Message):
+    """ListKeyVersionsRequest asks for versions. Keys that the token may not read are left out."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    WITH_PREFIX_FIELD_NUMBER: _builtins.int
+    AT_INDEX_FIELD_NUMBER: _builtins.int
+    AT_NS_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    DELETED_FIELD_NUMBER: _builtins.int
+    WITHOUT_VALUES_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    PAGE_FIELD_NUMBER: _builtins.int
+    consistency: _common_pb2.Consistency.ValueType
+    """How fresh the answer must be."""
+    key: _builtins.bytes
+    """The key or prefix."""
+    with_prefix: _builtins.bool
+    """Whether to return all keys that begin with it."""
+    at_index: _builtins.int
+    """Of each key that existed at this log index, the version that it had."""
+    at_ns: _builtins.int
+    """The same for a time, in nanoseconds since 1970."""
+    index: _builtins.int
+    """The versions with this index."""
+    deleted: _builtins.bool
+    """Of each key that does not exist now, its deletion."""
+    without_values: _builtins.bool
+    """Whether to leave out the values."""
+    limit: _builtins.int
+    """Most versions in the answer; 0 or more than 1000: 1000. A page also ends after 2 MiB."""
+    page: _builtins.str
+    """The field next of the page before; empty: the first page."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, deadline, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        consistency: _common_pb2.Consistency.ValueType = ...,
+        key: _builtins.bytes = ...,
+        with_prefix: _builtins.bool = ...,
+        at_index: _builtins.int = ...,
+        at_ns: _builtins.int = ...,
+        index: _builtins.int = ...,
+        deleted: _builtins.bool = ...,
+        without_values: _builtins.bool = ...,
+        limit: _builtins.int = ...,
+        page: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["at_index", b"at_index", "at_ns", b"at_ns", "deleted", b"deleted", "header", b"header", "index", b"index", "only", b"only"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_index", b"at_index", "at_ns", b"at_ns", "consistency", b"consistency", "deleted", b"deleted", "header", b"header", "index", b"index", "key", b"key", "limit", b"limit", "only", b"only", "page", b"page", "with_prefix", b"with_prefix", "without_values", b"without_values"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType_only: _TypeAlias = _typing.Literal["at_index", "at_ns", "index", "deleted"]  # noqa: Y015
+    _WhichOneofArgType_only: _TypeAlias = _typing.Literal["only", b"only"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType_only) -> _WhichOneofReturnType_only | None: ...
+
+Global___ListKeyVersionsRequest: _TypeAlias = ListKeyVersionsRequest  # noqa: Y015
+
+@_typing.final
+class ListKeyVersionsResponse(_message.Message):
+    """ListKeyVersionsResponse is a page of versions."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_NS_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    complete_from: _builtins.int
+    """From this log index on, no version of the keys of this page is missing."""
+    complete_from_ns: _builtins.int
+    """The leader's clock at that index, in nanoseconds since 1970."""
+    next: _builtins.str
+    """For the request of the next page; empty: this is the last one."""
+    @_builtins.property
+    def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___KeyVersion]:
+        """In order of key, and the newest first."""
+
+    @_builtins.property
+    def prefix(self) -> Global___HistoryPrefix:
+        """The enabled prefix that covers the request. Absent if there is none: then there are no versions, whether keys exist or not."""
+
+    @_builtins.property
+    def meta(self) -> _common_pb2.ReadMeta:
+        """How fresh the answer is. The index is the last one that the server has applied."""
+
+    def __init__(
+        self,
+        *,
+        versions: _abc.Iterable[Global___KeyVersion] | None = ...,
+        prefix: Global___HistoryPrefix | None = ...,
+        complete_from: _builtins.int = ...,
+        complete_from_ns: _builtins.int = ...,
+        next: _builtins.str = ...,
+        meta: _common_pb2.ReadMeta | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "prefix", b"prefix"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["complete_from", b"complete_from", "complete_from_ns", b"complete_from_ns", "meta", b"meta", "next", b"next", "prefix", b"prefix", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListKeyVersionsResponse: _TypeAlias = ListKeyVersionsResponse  # noqa: Y015
+
+@_typing.final
+class ListHistoryPrefixesRequest(_message.Message):
+    """ListHistoryPrefixesRequest asks for the prefixes with a history."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    CONSISTENCY_FIELD_NUMBER: _builtins.int
+    consistency: _common_pb2.Consistency.ValueType
+    """How fresh the answer must be."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, deadline, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        consistency: _common_pb2.Consistency.ValueType = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["consistency", b"consistency", "header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListHistoryPrefixesRequest: _TypeAlias = ListHistoryPrefixesRequest  # noqa: Y015
+
+@_typing.final
+class ListHistoryPrefixesResponse(_message.Message):
+    """ListHistoryPrefixesResponse has the prefixes, and what their versions take."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PREFIXES_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    MAX_BYTES_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    bytes: _builtins.int
+    """Bytes that all versions count."""
+    max_bytes: _builtins.int
+    """Above this, the oldest versions are dropped."""
+    @_builtins.property
+    def prefixes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HistoryPrefix]:
+        """In order."""
+
+    @_builtins.property
+    def meta(self) -> _common_pb2.ReadMeta:
+        """How fresh the answer is."""
+
+    def __init__(
+        self,
+        *,
+        prefixes: _abc.Iterable[Global___HistoryPrefix] | None = ...,
+        bytes: _builtins.int = ...,
+        max_bytes: _builtins.int = ...,
+        meta: _common_pb2.ReadMeta | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "max_bytes", b"max_bytes", "meta", b"meta", "prefixes", b"prefixes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListHistoryPrefixesResponse: _TypeAlias = ListHistoryPrefixesResponse  # noqa: Y015
+
+@_typing.final
+class HistoryChange(_message.Message):
+    """HistoryChange is a change of what history keeps."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERB_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
+    verb: Global___HistoryVerb.ValueType
+    """What to do."""
+    key: _builtins.bytes
+    """The prefix, or the key to purge."""
+    keep: _builtins.int
+    """To enable: versions to keep of each key, from 1 to 1000. In a request, 0 means 20."""
+    def __init__(
+        self,
+        *,
+        verb: Global___HistoryVerb.ValueType = ...,
+        key: _builtins.bytes = ...,
+        keep: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep", b"keep", "key", b"key", "verb", b"verb"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___HistoryChange: _TypeAlias = HistoryChange  # noqa: Y015
+
+@_typing.final
+class ChangeHistoryRequest(_message.Message):
+    """ChangeHistoryRequest changes what history keeps."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    CHANGE_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, request ID, deadline, trace."""
+
+    @_builtins.property
+    def change(self) -> Global___HistoryChange:
+        """The change."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        change: Global___HistoryChange | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["change", b"change", "header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeHistoryRequest: _TypeAlias = ChangeHistoryRequest  # noqa: Y015
+
+@_typing.final
+class ChangeHistoryResponse(_message.Message):
+    """ChangeHistoryResponse says that the change was made."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """Log index of the write."""
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ChangeHistoryResponse: _TypeAlias = ChangeHistoryResponse  # noqa: Y015
 
 @_typing.final
 class WatchKeysRequest(_message.Message):

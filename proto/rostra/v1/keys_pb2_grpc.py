@@ -72,6 +72,21 @@ class KeyValueServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.FromString,
                 _registered_method=True)
+        self.ListKeyVersions = channel.unary_unary(
+                '/rostra.v1.KeyValueService/ListKeyVersions',
+                request_serializer=rostra_dot_v1_dot_keys__pb2.ListKeyVersionsRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_keys__pb2.ListKeyVersionsResponse.FromString,
+                _registered_method=True)
+        self.ListHistoryPrefixes = channel.unary_unary(
+                '/rostra.v1.KeyValueService/ListHistoryPrefixes',
+                request_serializer=rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesResponse.FromString,
+                _registered_method=True)
+        self.ChangeHistory = channel.unary_unary(
+                '/rostra.v1.KeyValueService/ChangeHistory',
+                request_serializer=rostra_dot_v1_dot_keys__pb2.ChangeHistoryRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_keys__pb2.ChangeHistoryResponse.FromString,
+                _registered_method=True)
         self.WatchKeys = channel.unary_stream(
                 '/rostra.v1.KeyValueService/WatchKeys',
                 request_serializer=rostra_dot_v1_dot_keys__pb2.WatchKeysRequest.SerializeToString,
@@ -127,6 +142,27 @@ class KeyValueServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListKeyVersions(self, request, context):
+        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListHistoryPrefixes(self, request, context):
+        """ListHistoryPrefixes returns the prefixes whose keys have a history.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ChangeHistory(self, request, context):
+        """ChangeHistory enables or disables the history of a prefix, or purges that of a key.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def WatchKeys(self, request, context):
         """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
         error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
@@ -167,6 +203,21 @@ def add_KeyValueServiceServicer_to_server(servicer, server):
                     servicer.StreamTransaction,
                     request_deserializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.SerializeToString,
+            ),
+            'ListKeyVersions': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListKeyVersions,
+                    request_deserializer=rostra_dot_v1_dot_keys__pb2.ListKeyVersionsRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_keys__pb2.ListKeyVersionsResponse.SerializeToString,
+            ),
+            'ListHistoryPrefixes': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListHistoryPrefixes,
+                    request_deserializer=rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesResponse.SerializeToString,
+            ),
+            'ChangeHistory': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeHistory,
+                    request_deserializer=rostra_dot_v1_dot_keys__pb2.ChangeHistoryRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_keys__pb2.ChangeHistoryResponse.SerializeToString,
             ),
             'WatchKeys': grpc.unary_stream_rpc_method_handler(
                     servicer.WatchKeys,
@@ -339,6 +390,87 @@ class KeyValueService(object):
             '/rostra.v1.KeyValueService/StreamTransaction',
             rostra_dot_v1_dot_keys__pb2.StreamTransactionRequest.SerializeToString,
             rostra_dot_v1_dot_keys__pb2.StreamTransactionResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListKeyVersions(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.KeyValueService/ListKeyVersions',
+            rostra_dot_v1_dot_keys__pb2.ListKeyVersionsRequest.SerializeToString,
+            rostra_dot_v1_dot_keys__pb2.ListKeyVersionsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListHistoryPrefixes(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.KeyValueService/ListHistoryPrefixes',
+            rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesRequest.SerializeToString,
+            rostra_dot_v1_dot_keys__pb2.ListHistoryPrefixesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeHistory(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.KeyValueService/ChangeHistory',
+            rostra_dot_v1_dot_keys__pb2.ChangeHistoryRequest.SerializeToString,
+            rostra_dot_v1_dot_keys__pb2.ChangeHistoryResponse.FromString,
             options,
             channel_credentials,
             insecure,

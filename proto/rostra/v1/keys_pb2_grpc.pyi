@@ -48,6 +48,12 @@ class KeyValueServiceStub:
     """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB."""
     StreamTransaction: _grpc.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
+    ListKeyVersions: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ListKeyVersionsRequest, _keys_pb2.ListKeyVersionsResponse]
+    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+    ListHistoryPrefixes: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ListHistoryPrefixesRequest, _keys_pb2.ListHistoryPrefixesResponse]
+    """ListHistoryPrefixes returns the prefixes whose keys have a history."""
+    ChangeHistory: _grpc.UnaryUnaryMultiCallable[_keys_pb2.ChangeHistoryRequest, _keys_pb2.ChangeHistoryResponse]
+    """ChangeHistory enables or disables the history of a prefix, or purges that of a key."""
     WatchKeys: _grpc.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]
     """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
     error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
@@ -73,6 +79,12 @@ class KeyValueServiceAsyncStub(KeyValueServiceStub):
     """Transact applies all operations together, or none. It fails if the keys and values in its results take more than 2 MiB."""
     StreamTransaction: _aio.UnaryStreamMultiCallable[_keys_pb2.StreamTransactionRequest, _keys_pb2.StreamTransactionResponse]  # type: ignore[assignment]
     """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
+    ListKeyVersions: _aio.UnaryUnaryMultiCallable[_keys_pb2.ListKeyVersionsRequest, _keys_pb2.ListKeyVersionsResponse]  # type: ignore[assignment]
+    """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+    ListHistoryPrefixes: _aio.UnaryUnaryMultiCallable[_keys_pb2.ListHistoryPrefixesRequest, _keys_pb2.ListHistoryPrefixesResponse]  # type: ignore[assignment]
+    """ListHistoryPrefixes returns the prefixes whose keys have a history."""
+    ChangeHistory: _aio.UnaryUnaryMultiCallable[_keys_pb2.ChangeHistoryRequest, _keys_pb2.ChangeHistoryResponse]  # type: ignore[assignment]
+    """ChangeHistory enables or disables the history of a prefix, or purges that of a key."""
     WatchKeys: _aio.UnaryStreamMultiCallable[_keys_pb2.WatchKeysRequest, _keys_pb2.WatchKeysResponse]  # type: ignore[assignment]
     """WatchKeys sends the present keys with a prefix, and then every change. A client can resume it on any server. It ends only with an
     error: PERMISSION_DENIED if the token is unknown or was deleted, UNAVAILABLE if the agent stops or has no server or leader.
@@ -131,6 +143,30 @@ class KeyValueServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_keys_pb2.StreamTransactionResponse], _abc.AsyncIterator[_keys_pb2.StreamTransactionResponse]]:
         """StreamTransaction answers a transaction that only reads, in parts that are all of one moment. Its results may have any size."""
+
+    @_abc_1.abstractmethod
+    def ListKeyVersions(
+        self,
+        request: _keys_pb2.ListKeyVersionsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_keys_pb2.ListKeyVersionsResponse, _abc.Awaitable[_keys_pb2.ListKeyVersionsResponse]]:
+        """ListKeyVersions returns a page of the versions of a key, or of all keys with a prefix (docs/design/catalog.md#history-of-keys)."""
+
+    @_abc_1.abstractmethod
+    def ListHistoryPrefixes(
+        self,
+        request: _keys_pb2.ListHistoryPrefixesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_keys_pb2.ListHistoryPrefixesResponse, _abc.Awaitable[_keys_pb2.ListHistoryPrefixesResponse]]:
+        """ListHistoryPrefixes returns the prefixes whose keys have a history."""
+
+    @_abc_1.abstractmethod
+    def ChangeHistory(
+        self,
+        request: _keys_pb2.ChangeHistoryRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_keys_pb2.ChangeHistoryResponse, _abc.Awaitable[_keys_pb2.ChangeHistoryResponse]]:
+        """ChangeHistory enables or disables the history of a prefix, or purges that of a key."""
 
     @_abc_1.abstractmethod
     def WatchKeys(
