@@ -30,7 +30,7 @@ _REFUSALS: Final = {
 """The statuses that every route has."""
 _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
-    | {"seal", "revoke-invitation"}
+    | {"seal", "revoke-invitation", "deleted", "no-values"}
 )
 _MANY: Final = frozenset({"tag", "node-meta"})
 DESCRIPTIONS: Final = {

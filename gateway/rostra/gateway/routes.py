@@ -37,6 +37,7 @@ def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, R
     table.add_later(r"/$|/v1/openapi\.", lambda: _module("openapi").Pages(table).routes())
     table.add(QueryEndpoints(context).routes())
     table.add(CoordinateEndpoints(context, nodes).routes())
+    table.add_later("/v1/(operator/)?kv-history", lambda: _module("api.kv.history").HistoryEndpoints(context).routes())
     table.add_later("/v1/operator/|/v1/snapshot", lambda: _of_operators(context))
     table.add(StatusReads(context).routes())
     table.add(agent.routes(context))

@@ -895,7 +895,7 @@ class StateFrame(_message.Message):
         """The secrets of a cluster that admits its nodes."""
 
     @_builtins.property
-    def history_prefix(self) -> _keys_pb2.HistoryPrefix:
+    def history_prefix(self) -> Global___PrefixRecord:
         """A prefix whose keys have a history."""
 
     @_builtins.property
@@ -926,7 +926,7 @@ class StateFrame(_message.Message):
         access_bootstrap: Global___AccessBootstrap | None = ...,
         query: _queries_pb2.PreparedQuery | None = ...,
         secrets: Global___AccessSecrets | None = ...,
-        history_prefix: _keys_pb2.HistoryPrefix | None = ...,
+        history_prefix: Global___PrefixRecord | None = ...,
         past_change: Global___PastChange | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["access_bootstrap", b"access_bootstrap", "auth_method", b"auth_method", "autopilot", b"autopilot", "binding_rule", b"binding_rule", "check", b"check", "content", b"content", "history_prefix", b"history_prefix", "key", b"key", "key_deletion", b"key_deletion", "lock_delay", b"lock_delay", "node", b"node", "past_change", b"past_change", "policy", b"policy", "preamble", b"preamble", "query", b"query", "result", b"result", "role", b"role", "secrets", b"secrets", "service", b"service", "session", b"session", "staged", b"staged", "token", b"token", "topic_index", b"topic_index", "trailer", b"trailer"]  # noqa: Y015
@@ -938,6 +938,52 @@ class StateFrame(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___StateFrame: _TypeAlias = StateFrame  # noqa: Y015
+
+@_typing.final
+class PrefixRecord(_message.Message):
+    """PrefixRecord is a HistoryPrefix in the state."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PREFIX_FIELD_NUMBER: _builtins.int
+    KEEP_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_FIELD_NUMBER: _builtins.int
+    COMPLETE_FROM_NS_FIELD_NUMBER: _builtins.int
+    BASE_FIELD_NUMBER: _builtins.int
+    CREATE_INDEX_FIELD_NUMBER: _builtins.int
+    MODIFY_INDEX_FIELD_NUMBER: _builtins.int
+    prefix: _builtins.bytes
+    """The prefix."""
+    keep: _builtins.int
+    """Versions that are kept of each key."""
+    complete_from: _builtins.int
+    """Nothing is known of the keys before this log index."""
+    complete_from_ns: _builtins.int
+    """The leader's clock at that index."""
+    base: _builtins.int
+    """The number of a change is its log index plus this. Changes with numbers up to this came from a backup."""
+    create_index: _builtins.int
+    """Log index at which it was enabled."""
+    modify_index: _builtins.int
+    """Log index at which it was last written."""
+    def __init__(
+        self,
+        *,
+        prefix: _builtins.bytes = ...,
+        keep: _builtins.int = ...,
+        complete_from: _builtins.int = ...,
+        complete_from_ns: _builtins.int = ...,
+        base: _builtins.int = ...,
+        create_index: _builtins.int = ...,
+        modify_index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["base", b"base", "complete_from", b"complete_from", "complete_from_ns", b"complete_from_ns", "create_index", b"create_index", "keep", b"keep", "modify_index", b"modify_index", "prefix", b"prefix"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___PrefixRecord: _TypeAlias = PrefixRecord  # noqa: Y015
 
 @_typing.final
 class PastChange(_message.Message):

@@ -37,6 +37,8 @@ CHECKS_BY_STATUS: Final = Gauge(
     ["status"],
 )
 KEYS: Final = Gauge("rostra_catalog_keys_count", "Keys of the key/value store")
+KEY_VERSIONS: Final = Gauge("rostra_catalog_key_versions_count", "Changes of keys that their history has")
+HISTORY_BYTES: Final = Gauge("rostra_catalog_key_history_bytes", "What the history of keys counts; at 64 MiB its oldest versions go")
 SESSIONS: Final = Gauge("rostra_catalog_sessions_count", "Sessions")
 QUERIES: Final = Gauge("rostra_catalog_prepared_queries_count", "Prepared queries")
 QUERIES_EXECUTED: Final = Counter(

@@ -68,8 +68,13 @@ def _known(table: Mapping[Any, Any], kind: object) -> Any:
     return table[kind]
 
 
-def _key(method: str, key: bytes, *, is_prefix: bool = False) -> tuple[str]:
-    return (f"{method} /v1/kv/{key.decode(errors='ignore' if is_prefix else 'replace')}{'*' if is_prefix else ''}",)
+def _key(method: str, key: bytes, *, is_prefix: bool = False, path: str = "kv") -> tuple[str]:
+    return (f"{method} /v1/{path}/{key.decode(errors='ignore' if is_prefix else 'replace')}{'*' if is_prefix else ''}",)
+
+
+def _of_history(change: keys_pb2.HistoryChange) -> tuple[str]:
+    path = "kv-history" if change.verb == keys_pb2.HISTORY_VERB_PURGE else "operator/kv-history"
+    return _key("PUT" if change.verb == keys_pb2.HISTORY_VERB_ENABLE else "DELETE", change.key, path=path)
 
 
 def _of_command(command: command_pb2.Command) -> Iterator[str]:
@@ -80,6 +85,8 @@ def _of_command(command: command_pb2.Command) -> Iterator[str]:
         case "key":
             is_tree = command.key.verb in (keys_pb2.KEY_VERB_DELETE_TREE, keys_pb2.KEY_VERB_GET_TREE)
             yield from _key("PUT", command.key.key, is_prefix=is_tree)
+        case "history":
+            yield from _of_history(command.history)
         case kind:
             yield _known(_COMMANDS, kind)
 
@@ -135,6 +142,8 @@ _BY_REQUEST: Final[Mapping[str, Row]] = {
     "CatalogStreamService/Watch": _of_watch,
     "KeyValueService/GetKeys": _of_get_keys,
     "KeyValueService/ListKeyValues": lambda request: _key("GET", request.prefix, is_prefix=True),
+    "KeyValueService/ListKeyVersions": lambda request: _key("GET", request.key, is_prefix=request.with_prefix, path="kv-history"),
+    "KeyValueService/ChangeHistory": lambda request: _of_history(request.change),
     "KeyValueService/PutKey": lambda request: _key("PUT", request.key),
     "KeyValueService/DeleteKeys": lambda request: _key("DELETE", request.key, is_prefix=request.with_prefix),
     "KeyValueService/WatchKeys": lambda request: _key("GET", request.key, is_prefix=request.with_prefix),

@@ -21,6 +21,7 @@ from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, Not
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import (
     CatalogVerb,
     CheckOperation,
@@ -95,6 +96,8 @@ def _subject(command: Command) -> tuple[object, ...]:
             subject = "note member", accessor_id
         case SetSecrets(heritage):
             subject = "set secrets", heritage.epoch
+        case HistoryChange(verb, key):
+            subject = "history", verb, key
         case RestorePart(restore_id=restore_id, number=number):
             subject = "restore", restore_id, number
         case _:

@@ -12,6 +12,7 @@ This is part of the state machine, so the rule at the top of ``state`` holds her
 - A check that has the same status here keeps the time since when it has it. A check that does not exist here has the time of the backup.
 - Sessions and locks are those of the backup. A session whose check is critical or missing ends at once. A key that somebody holds now, and
   that the backup does not show as locked by the same session, gets the lock delay of that session. Lock indexes do not go back.
+- The history of keys is that of the backup. It is complete only from the restore on.
 - A cluster that admits its nodes keeps who belongs to it (``restore_trust``).
 """
 
@@ -34,6 +35,7 @@ from rostra.catalog.store.store import Store, fold
 from rostra.common.backup.frames import CONTENT, MAX_FRAME_SIZE, FrameReader, decode_frame
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, RestorePart, RestoreTerms
+from rostra.common.model.key_history import Stamp
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.proto import autopilot_from_proto
 from rostra.errors import Conflict
@@ -106,6 +108,9 @@ class Staging:
                 if binding[1] and (check is None or check.status is HealthStatus.CRITICAL):
                     store.sessions.lose(binding)
         end_lost_sessions(store, moment)
+        if store.history.names:
+            store.history.begin_anew(moment)
+            store.history.note(store.keys.commit(moment.index), store.keys, Stamp(moment.index, moment.date_ns))
         store.commit()
         if store.keys or present.keys.index_below(b""):  # a server that does not know keys must be able to read the snapshot
             store.keys.deletions.add(moment.index, b"", is_prefix=True)

@@ -50,12 +50,14 @@ from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguratio
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.history import Place, Relation, Timeline
+from rostra.common.model.key_history import HistoryChange, Stamp
 from rostra.common.model.keys import KeyOperation, Transaction, TransactionResult
 from rostra.common.model.queries import RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.errors import BadRequest, Conflict, RostraError
 
 NOTHING_TOUCHED: Final[Touched] = {}
+MAX_AUTHOR_NAME: Final = 128
 
 
 class ApplyResult(Struct, frozen=True):
@@ -114,7 +116,7 @@ class CatalogState:
         self, index: int, term: int, time_ns: int, command: Command, request_id: bytes = b"", author: Author = UNKNOWN
     ) -> ApplyResult:
         """Applies the command of the next log entry. If the request ID was applied before, returns the first outcome and changes
-        nothing. ``author`` is only for ``changes``."""
+        nothing. ``author`` is only recorded."""
         self.skip(index, term, time_ns)
         if author is not UNKNOWN:
             self.changes.note_author(author)
@@ -140,6 +142,8 @@ class CatalogState:
             keys, touched = self.store.keys.commit(index), self.store.commit()
             if keys is not NO_KEYS:
                 self.changes.add_keys(index, self.date_ns, keys, author)
+                if self.store.history.names and self.store.history.concerns(keys):
+                    self.store.history.note(keys, self.store.keys, self._stamp(author))
             outcome = CommandOutcome(index, None, result)
             if touched:
                 self.topics.changed(index, touched)
@@ -163,6 +167,12 @@ class CatalogState:
         self.store.keys.locks.expire(self.time_ns)
         if self.staging is not None and self.staging.is_over(self.time_ns):
             self.staging = None
+
+    def _stamp(self, author: Author) -> Stamp:
+        """The name is stored, because the token may be gone when somebody asks."""
+        token = self.store.access.tokens.get(fold(author.accessor_id))
+        name = "" if token is None else token.name[:MAX_AUTHOR_NAME]
+        return Stamp(self.applied_index, self.date_ns, author.kind.value, author.accessor_id, name)
 
     def _new_topics(self) -> TopicIndexes:
         return TopicIndexes(lambda topic: exists(self.store, topic), calculate=lambda topic: calculated_index(self.store, topic))
@@ -235,6 +245,8 @@ class CatalogState:
                 set_query(self.store, moment, command)
             case RemoveQuery(query_id):
                 remove_query(self.store, query_id)
+            case HistoryChange():
+                self.store.history.apply(command, moment)
             case RestorePart() | Transaction():
                 raise BadRequest("a restore is no part of a group", field="command.group")
         end_lost_sessions(self.store, moment)

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES, SharedReads
+from rostra.catalog.kv.versions import fill_page, prefix_message
 from rostra.catalog.serving.command_rights import find_refusals
 from rostra.catalog.serving.datacenters import in_any_datacenter, stream_in_any_datacenter
 from rostra.catalog.serving.key_reads import get_key, is_read_only, list_keys, read_transaction, read_transaction_in_parts
@@ -16,12 +17,14 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.serving.transaction_reads import visible_result, without_clues
+from rostra.catalog.store.key_history import MAX_BYTES
 from rostra.catalog.store.visibility import sees_key
 from rostra.common.access.caller import Caller, unrestricted
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.authors import client_author
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.key_answers import FoundKey, KeyPrefix
+from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name, rule_prefix
 from rostra.common.model.proto import consistency_from_proto
@@ -190,6 +193,38 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
                 yield keys_pb2.StreamTransactionResponse(result=transaction_result_to_proto(visible), index=index)
         if is_empty:
             yield keys_pb2.StreamTransactionResponse(index=index)
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def ListKeyVersions(self, request: keys_pb2.ListKeyVersionsRequest, context: Any) -> keys_pb2.ListKeyVersionsResponse:
+        consistency = consistency_from_proto(request.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        time_slice = await begin_request()
+        caller = await self._access.caller()
+        if request.with_prefix:
+            self._check_list(caller, request.key)
+        elif request.key:
+            caller.require(Resource.KEY, Level.READ, rule_name(request.key))
+        else:
+            raise BadRequest("Missing key name", field="key")
+        answer = keys_pb2.ListKeyVersionsResponse(meta=self._reads.meta(self._state.applied_index, consistency))
+        for _ in fill_page(answer, request, self._state, partial(sees_key, caller)):
+            if time_slice.is_over():
+                await time_slice.next()
+        return answer
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def ListHistoryPrefixes(self, request: keys_pb2.ListHistoryPrefixesRequest, context: Any) -> keys_pb2.ListHistoryPrefixesResponse:
+        consistency = consistency_from_proto(request.consistency)
+        await self._reads.wait(consistency, timeout_s(request.header))
+        (await self._access.caller()).require(Resource.OPERATOR, Level.READ, "")
+        history, meta = self._state.store.history, self._reads.meta(self._state.applied_index, consistency)
+        prefixes = map(prefix_message, history.prefixes)
+        return keys_pb2.ListHistoryPrefixesResponse(prefixes=prefixes, bytes=history.size, max_bytes=MAX_BYTES, meta=meta)
+
+    @in_any_datacenter(keys_pb2_grpc.KeyValueServiceStub)
+    async def ChangeHistory(self, request: keys_pb2.ChangeHistoryRequest, context: Any) -> keys_pb2.ChangeHistoryResponse:
+        change = HistoryChange(request.change.verb, request.change.key, request.change.keep or DEFAULT_KEEP)
+        return keys_pb2.ChangeHistoryResponse(index=await self._writes.write(change, request.header))
 
     def _refusal(
         self, method: str, transaction: Transaction, caller: Caller, header: common_pb2.RequestHeader

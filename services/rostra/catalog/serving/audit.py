@@ -32,11 +32,13 @@ from rostra.common.model.access import (
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import CheckOperation, KeyOperation, NodeOperation, Operation, ServiceOperation, Transaction
 from rostra.common.model.queries import RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.errors import PermissionDenied, UnknownOutcome
 from rostra.hidden import HIDDEN
+from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE
 
 MAX_REASON: Final = 1024
 """Most characters of the reason why a write failed."""
@@ -109,6 +111,9 @@ def changes(command: Command) -> Iterator[Change]:
             yield Change("renew", "node", id=accessor_id)
         case SetSecrets():
             yield Change("set", "secrets of the cluster")
+        case HistoryChange(verb, key):
+            word = "enable" if verb == HISTORY_VERB_ENABLE else "disable" if verb == HISTORY_VERB_DISABLE else "purge"
+            yield Change(word, "key history", key.decode(errors="backslashreplace"))
         case RestorePart():
             yield Change("restore", "backup")
         case SetAccess() | RemoveAccess() | BeginAccess() | ExpireTokens():

@@ -23,6 +23,7 @@ from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, Not
 from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
 from rostra.common.model.changes import Command, CommandGroup
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import (
     CatalogVerb,
     CheckOperation,
@@ -41,6 +42,7 @@ from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
 from rostra.common.model.rules import has_foreign_id
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.errors import PermissionDenied
+from rostra.v1.keys_pb2 import HISTORY_VERB_PURGE
 
 WRITE: Final = Level.WRITE
 _INTERNAL: Final = frozenset({RestorePart, SetAccess, RemoveAccess, BeginAccess, ExpireTokens, AdmitNode, NoteMember, SetSecrets})
@@ -83,7 +85,9 @@ class _Rights:
             case CommandGroup():
                 for part in command.commands:
                     self.check(part)
-            case AutopilotChange():
+            case HistoryChange(verb, key) if verb == HISTORY_VERB_PURGE:
+                self._require(Resource.KEY, rule_name(key))
+            case AutopilotChange() | HistoryChange():
                 self._require(Resource.OPERATOR)
             case CoordinateUpdate(node):
                 self._require_on_node(Resource.NODE, node)

@@ -13,12 +13,14 @@ from typing import Any, Final, Generic, TypeVar
 from msgspec import Struct
 
 from rostra.catalog.store.access_tables import ONLY, AccessTable, AccessTables, access_key
+from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Changing, Table
 from rostra.common.backup.records import PlacedService, Record
 from rostra.common.model.access import AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.catalog import Check, Node, Service
+from rostra.common.model.key_history import HistoryPrefix, PastChange
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
@@ -34,7 +36,7 @@ class RecordType(Struct, Generic[K, R], frozen=True):
     frame: str
     """Its field in ``rostra.v1.StateFrame``."""
     type: type[R]
-    table: Callable[[Store], Table[K, R] | KeyStore]
+    table: Callable[[Store], Table[K, R] | KeyStore | KeyHistory]
     put: Callable[[Store, K, R], None]
     from_record: Callable[[Any], tuple[K, R]]
     """The key and the stored record, for a record of a backup."""
@@ -111,6 +113,20 @@ RECORDS: Final[Sequence[RecordType[Any, Any]]] = (
         put=lambda store, key, query: store.queries.set(key, query),
         from_record=lambda query: (fold(query.id), query),
         depends_on=lambda key, query: ("session", fold(query.session)) if query.session else None,
+    ),
+    RecordType(
+        frame="history_prefix",
+        type=HistoryPrefix,
+        table=lambda store: store.history.prefixes,
+        put=lambda store, key, prefix: store.history.set_prefix(key, prefix),
+        from_record=lambda prefix: (prefix.prefix, prefix),
+    ),
+    RecordType(
+        frame="past_change",
+        type=PastChange,
+        table=lambda store: store.history,
+        put=lambda store, key, change: store.history.put(key, change),
+        from_record=lambda change: (change.key, change),
     ),
 )
 RECORD_OF_FRAME: Final = {each.frame: each for each in RECORDS}

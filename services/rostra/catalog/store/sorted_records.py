@@ -10,7 +10,7 @@ Each chunk knows the highest modify index in it. So the last change below a pref
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import repeat
 from operator import attrgetter, lt
 from typing import Any, Final, Generic, Protocol, TypeVar, cast
@@ -76,6 +76,13 @@ class SortedRecords(Generic[R]):
     def __init__(self) -> None:
         self._chunks: list[_Chunk] = []
         self._length = 0
+
+    @classmethod
+    def of(cls, records: Sequence[R]) -> SortedRecords[R]:
+        """A table of records that are in order."""
+        table = cls()
+        table._set_chunks([_chunk(tuple(records[start : start + MAX_CHUNK])) for start in range(0, len(records), MAX_CHUNK)])
+        return table
 
     def __len__(self) -> int:
         return self._length
@@ -182,6 +189,11 @@ class SortedRecords(Generic[R]):
         self._chunks[low : high + 1] = kept
         self._length -= len(removed)
         return removed
+
+    def retain(self, choose: Callable[[Sequence[R]], Sequence[R]]) -> None:
+        """Keeps of each chunk the records that ``choose`` returns for it."""
+        chosen = ((chunk, choose(self._records(place))) for place, chunk in enumerate(self._chunks))
+        self._set_chunks([chunk if len(kept) == chunk.count else _chunk(tuple(kept)) for chunk, kept in chosen if kept])
 
     def put_back(self, removed: SortedRecords[R]) -> None:
         """Adds the records of a range that has none."""

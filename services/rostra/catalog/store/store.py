@@ -18,6 +18,7 @@ from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.catalog.store.effects import Effect, Faults, note_check, note_node, note_service
+from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.query_table import QueryTable
 from rostra.catalog.store.session_table import SessionTable
@@ -85,6 +86,7 @@ class Store:
         self.checks: Table[Key, Check] = Table()
         self.sessions = SessionTable(self._journal)
         self.keys = KeyStore(self._journal)
+        self.history = KeyHistory()
         self.queries = QueryTable(self._journal)
         self.access = AccessTables(self._journal)
         self.faults = Faults()

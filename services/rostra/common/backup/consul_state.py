@@ -9,6 +9,7 @@ from __future__ import annotations
 import enum
 from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 import msgpack
@@ -16,14 +17,17 @@ from msgspec.structs import replace
 
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.consul_fields import OddField, from_consul, text, to_consul
+from rostra.common.backup.frames import decode_frame, from_frame, to_frame
 from rostra.common.backup.records import KINDS, DeletedKey, Finding, PlacedService, Record, finding, shown
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, BindingRule, Bootstrap, Link, Policy, Role, Token, change_hash
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, HealthStatus, Node, Service, default_port
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.key_history import HistoryPrefix, PastChange
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
+from rostra.errors import Conflict
 
 MAX_RECORD_BYTES: Final = 32 << 20
 MAX_VALUES: Final = 1 << 20
@@ -32,6 +36,8 @@ MAP_WEIGHT: Final = 16
 """A map counts as this many values, because its conversion takes as long."""
 BOOTSTRAP: Final = "acl-token-bootstrap"
 """The index of this name says that the bootstrap of access control is done."""
+HISTORY: Final = b"RostraHistory"
+"""A record of the history of keys is a frame in this further field of the index of the keys, which Consul takes any number of times."""
 TABLES: Final = (
     "nodes", "services", "checks", "coordinates", "kvs", "tombstones", "sessions", "prepared-queries", "acl-tokens", "acl-policies",
     "acl-roles", "acl-auth-methods", "acl-binding-rules",
@@ -99,6 +105,8 @@ def write_state(records: Iterable[Record], index: int, datacenter: str) -> Itera
                 yield registration(node, Check=_check_fields(record), **spelling)
             case Bootstrap():
                 yield bytes([Type.INDEX]) + pack({"Key": BOOTSTRAP, **to_consul(record)})
+            case HistoryPrefix() | PastChange():
+                yield bytes([Type.INDEX]) + pack({"Key": "kvs", "Value": index, HISTORY: to_frame(record).SerializeToString()})
             case _:
                 yield bytes([_TYPE_OF[type(record)]]) + pack(_fields(record))
     for table in tables:
@@ -196,6 +204,8 @@ class StateReader:
                 return _registration(fields)
             case Type.DELETED_KEY:
                 return [DeletedKey(from_consul(KeyValue, fields).key)]
+            case Type.INDEX if HISTORY in fields:
+                return [_history(fields[HISTORY])]
             case Type.INDEX:
                 return _bootstrap(fields) if text(fields.get(b"Key")) == BOOTSTRAP else []
             case Type.TOKEN:
@@ -259,6 +269,14 @@ def _coordinates(value: Any) -> list[Record | Finding]:
 def _bootstrap(fields: dict[bytes, Any]) -> list[Record | Finding]:
     bootstrap = from_consul(Bootstrap, fields)
     return [replace(bootstrap, create_index=bootstrap.create_index or bootstrap.modify_index)]
+
+
+def _history(data: Any) -> Record:
+    with suppress(Conflict, TypeError):
+        frame = decode_frame(data)
+        if (kind := frame.WhichOneof("content")) in ("history_prefix", "past_change"):
+            return from_frame(frame, kind)
+    raise OddField(HISTORY.decode())
 
 
 def _token(fields: dict[bytes, Any]) -> list[Record | Finding]:

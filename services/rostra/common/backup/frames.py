@@ -10,7 +10,7 @@ from google.protobuf.message import DecodeError
 from msgspec.structs import replace
 
 from rostra.common.backup.records import PlacedService, Record
-from rostra.common.model import proto, proto_access, proto_keys, proto_queries
+from rostra.common.model import key_history, proto, proto_access, proto_keys, proto_queries
 from rostra.common.model.access import AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Check, Node
@@ -48,6 +48,8 @@ _FRAMES: Final[Mapping[str, tuple[type, Callable[[Any], Any], Callable[[Any], Re
     "token": (Token, proto_access.token_to_proto, proto_access.token_from_proto),
     "access_bootstrap": (Bootstrap, proto_access.bootstrap_to_proto, proto_access.bootstrap_from_proto),
     "query": (PreparedQuery, proto_queries.query_to_proto, proto_queries.query_from_proto),
+    "history_prefix": (key_history.HistoryPrefix, key_history.prefix_to_proto, key_history.prefix_from_proto),
+    "past_change": (key_history.PastChange, key_history.past_to_proto, key_history.past_from_proto),
     "autopilot": (AutopilotConfiguration, proto.autopilot_to_proto, proto.autopilot_from_proto),
 }
 _OF_TYPE: Final = {kind: (name, to_proto) for name, (kind, to_proto, _) in _FRAMES.items()}

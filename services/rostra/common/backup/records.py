@@ -10,6 +10,7 @@ from msgspec import Struct, field
 from rostra.common.model.access import AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Token
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node, Service
+from rostra.common.model.key_history import HistoryPrefix, PastChange, key_at
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.queries import PreparedQuery
 from rostra.common.model.sessions import Session
@@ -33,7 +34,7 @@ class DeletedKey(Struct, frozen=True):
 
 Record: TypeAlias = (
     Node | PlacedService | Check | CoordinateUpdate | Session | KeyValue | DeletedKey | AccessRecord | Bootstrap | PreparedQuery
-    | AutopilotConfiguration
+    | HistoryPrefix | PastChange | AutopilotConfiguration
 )  # fmt: skip
 """Only Consul's format has a ``CoordinateUpdate`` and a ``DeletedKey``."""
 
@@ -110,6 +111,8 @@ KINDS: Final[Mapping[type, Kind]] = {
     Token: Kind("token", "tokens", lambda token: _described(token.accessor_id, token.description)),
     Bootstrap: Kind("bootstrap", "bootstraps", lambda bootstrap: ""),
     PreparedQuery: Kind("query", "queries", lambda query: _described(query.id, query.name)),
+    HistoryPrefix: Kind("history prefix", "history prefixes", lambda prefix: prefix.prefix.decode(errors="backslashreplace")),
+    PastChange: Kind("key version", "key versions", lambda change: key_at(change.key).decode(errors="backslashreplace")),
     AutopilotConfiguration: Kind("autopilot", "autopilot", lambda configuration: ""),
 }
 """In the order of a summary."""

@@ -14,6 +14,7 @@ from rostra.common.backup.records import DeletedKey, PlacedService, Record
 from rostra.common.model.access import AuthMethod, BindingRule, Policy, Role, Token
 from rostra.common.model.access_rules import CONFIG_KEYS, check_access_record
 from rostra.common.model.catalog import Check, CoordinateUpdate, Node
+from rostra.common.model.key_history import MAX_KEEP, HistoryPrefix, PastChange, key_at, number_at, place_of
 from rostra.common.model.key_rules import check_key, check_session
 from rostra.common.model.keys import MAX_COMMAND_BYTES, KeyValue
 from rostra.common.model.queries import PreparedQuery
@@ -55,6 +56,10 @@ class Soundness:
             _require(not record.session or self.has_session(record.session), "its session is missing")
         elif isinstance(record, DeletedKey):
             _require(len(record.key) <= MAX_KEY_BYTES, "its name is too long")
+        elif isinstance(record, PastChange):
+            key, number = key_at(record.key), number_at(record.key)
+            _require(0 < number < 1 << 62 and record.key == place_of(key, number), "its place is invalid")
+            self.check(KeyValue(key, b"" if record.before is None else record.before.value))
         elif isinstance(record, CoordinateUpdate):
             check_coordinate_update(record)
             self._require_node(record.node)
@@ -94,6 +99,8 @@ class Soundness:
             case AuthMethod():
                 _require_names(record.name)
                 self._methods.add(record.name.lower())
+            case HistoryPrefix():
+                _require(1 <= record.keep <= MAX_KEEP, "the number of its versions is invalid")
             case Token():
                 _require(bool(record.accessor_id and record.secret_id), "it has no accessor ID or no secret")
             case PreparedQuery():

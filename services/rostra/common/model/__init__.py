@@ -12,6 +12,7 @@
 ``catalog``        nodes, services and checks, and the commands that change them
 ``proxies``        the ``Proxy`` of a service, which is only stored and shown
 ``keys``           keys with values, and transactions; ``key_answers`` are answers to reads of keys
+``key_history``    the records and the command of the history of keys
 ``sessions``       sessions, which hold locks on keys
 ``queries``        prepared queries; with ``query_templates``, which puts parts of a name into their texts
 ``access``         the records of access control: policies, roles, tokens, auth methods, binding rules

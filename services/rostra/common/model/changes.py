@@ -11,6 +11,7 @@ from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import CoordinateUpdate, Deregistration, Registration, RestorePart
 from rostra.common.model.check_kinds import NO_DEFINITION as NO_DEFINITION
 from rostra.common.model.check_kinds import CheckDefinition as CheckDefinition
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import KeyOperation, Transaction
 from rostra.common.model.queries import RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession
@@ -36,4 +37,5 @@ Command: TypeAlias = (
     | AccessCommand
     | SetQuery
     | RemoveQuery
+    | HistoryChange
 )

@@ -27,6 +27,13 @@ from rostra.common.model.autopilot import AutopilotChange
 from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart, RestoreTerms
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.check_kinds import CHECK_KINDS
+from rostra.common.model.key_history import (
+    HISTORY_LEVEL,
+    HistoryChange,
+    check_history_change,
+    history_change_from_proto,
+    history_change_to_proto,
+)
 from rostra.common.model.key_rules import check_create_session, check_destroy_session, check_key_operation, check_transaction, value_sizes
 from rostra.common.model.keys import MAX_COMMAND_BYTES, SMALL_COMMAND_BYTES, SMALL_VALUE_BYTES, KeyOperation, Transaction
 from rostra.common.model.proto import (
@@ -103,6 +110,8 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.AclAuthMethod.token_name_format": 3,
     "rostra.v1.AdmitNode.date_ns": 4,
     "rostra.v1.AclToken.membership": 4,
+    "rostra.v1.StateFrame.history_prefix": HISTORY_LEVEL,
+    "rostra.v1.StateFrame.past_change": HISTORY_LEVEL,
     **{f"rostra.v1.CheckDefinition.{kind.field}": kind.level for kind in CHECK_KINDS if kind.level > 1},
 }
 """The levels of fields that were added to commands or records after level 1. The key is the field's full name in the contract, for example
@@ -343,6 +352,7 @@ COMMANDS: Final[Sequence[CommandType[Any]]] = (
     CommandType("admit_node", AdmitNode, 3, admit_node_to_proto, admit_node_from_proto, lambda command: check_access_record(command.token)),
     CommandType("note_member", NoteMember, 4, note_member_to_proto, note_member_from_proto, lambda command: None),
     CommandType("set_secrets", SetSecrets, 4, set_secrets_to_proto, set_secrets_from_proto, lambda command: None),
+    CommandType("history", HistoryChange, HISTORY_LEVEL, history_change_to_proto, history_change_from_proto, check_history_change),
 )
 _BY_TYPE: Final = {each.type: each for each in COMMANDS}
 _BY_FIELD: Final = {each.field: each for each in COMMANDS}

@@ -124,6 +124,21 @@ class KeyValueClient(ServerClient):
         written = await self._call("PutKey", change, Repeat.WITH_ID, request_id=request_id)
         return Outcome(written.applied, written.index, written.reason)
 
+    async def versions(self, request: keys_pb2.ListKeyVersionsRequest, consistency: Consistency) -> keys_pb2.ListKeyVersionsResponse:
+        """A page of the history of keys."""
+        request.consistency = _level(consistency)
+        answer: keys_pb2.ListKeyVersionsResponse = await self._call("ListKeyVersions", request)
+        return answer
+
+    async def history_prefixes(self, consistency: Consistency) -> keys_pb2.ListHistoryPrefixesResponse:
+        request = keys_pb2.ListHistoryPrefixesRequest(consistency=_level(consistency))
+        answer: keys_pb2.ListHistoryPrefixesResponse = await self._call("ListHistoryPrefixes", request)
+        return answer
+
+    async def change_history(self, change: keys_pb2.HistoryChange) -> int:
+        """Returns the log index."""
+        return int((await self._call("ChangeHistory", keys_pb2.ChangeHistoryRequest(change=change), Repeat.WITH_ID)).index)
+
     async def transact(
         self, transaction: Transaction, consistency: Consistency = Consistency.DEFAULT, *, request_id: bytes = b""
     ) -> tuple[int, TransactionResult]:

@@ -1,0 +1,137 @@
+"""``/v1/kv-history`` and ``/v1/operator/kv-history`` (docs/design/catalog.md#history-of-keys). Consul has no such endpoints."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Sequence
+from functools import partial
+from typing import Any, Final, TypeVar
+from urllib.parse import unquote_to_bytes
+
+from rostra.common.access.levels import Resource
+from rostra.common.model.authors import AuthorKind
+from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP
+from rostra.errors import BadRequest, Conflict, Unsupported
+from rostra.gateway.api.acl.records import format_time, parse_time
+from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
+from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, Rated, Route
+from rostra.gateway.api.base.subject import Subject
+from rostra.gateway.http.answer import Answer, HttpError
+from rostra.gateway.http.request import MAX_INDEX, Request
+from rostra.v1 import keys_pb2
+
+T = TypeVar("T")
+
+KEYS: Final = "/v1/kv-history/"
+PREFIXES: Final = "/v1/operator/kv-history/"
+_KINDS: Final = {kind.value: kind.name.lower() for kind in AuthorKind}
+_DESCRIPTIONS: Final = {
+    "at": "A log index, or a time in RFC 3339: of each key that existed then, the version that it had.",
+    "version": "Only the versions with this Index.",
+    "deleted": "Of each key that does not exist now, its deletion.",
+    "no-values": "Leave out the values.",
+    "limit": "The largest number of versions; at most 1000.",
+    "page": "Next of the answer before.",
+}
+
+
+class HistoryEndpoints(Subject):
+    def routes(self) -> Sequence[Route]:
+        route = partial(Route, checks=DEFAULT_PLACE, refusals=OLD_SERVERS, answers=ANSWERS_JSON)
+        operator, reads = partial(route, rated=Rated.OPERATOR), ("dc", "stale", "consistent")
+        return [
+            route("GET", f"{KEYS}{{key}}", "Lists the versions of a key, or of all keys with a prefix.", self.versions,
+                  (Right(Resource.KEY, READ, On.PATH),), (*reads, "recurse", *_DESCRIPTIONS), descriptions=_DESCRIPTIONS,
+                  rights_if=(lambda request: "recurse" in request.parameters, (Right(Resource.KEY, READ, On.BELOW, hides=True),)),
+                  refusals={**OLD_SERVERS, 409: "The history does not reach back to at."}),
+            route("DELETE", f"{KEYS}{{key}}", "Drops all versions of a key but the newest.",
+                  partial(self.change, keys_pb2.HISTORY_VERB_PURGE, KEYS), (Right(Resource.KEY, WRITE, On.PATH),), ("dc",)),
+            operator("GET", PREFIXES[:-1], "Lists the prefixes whose keys have a history.", self.prefixes, OPERATOR_READ, reads),
+            operator("PUT", f"{PREFIXES}{{prefix}}", "Enables the history of the keys with a prefix.",
+                     partial(self.change, keys_pb2.HISTORY_VERB_ENABLE, PREFIXES), OPERATOR_WRITE, ("dc", "keep"),
+                     descriptions={"keep": f"Versions to keep of each key, from 1 to {MAX_KEEP}. Default: {DEFAULT_KEEP}."},
+                     refusals={**OLD_SERVERS, 409: "The prefix overlaps an enabled one."}),
+            operator("DELETE", f"{PREFIXES}{{prefix}}", "Disables the history of a prefix, and drops its versions.",
+                     partial(self.change, keys_pb2.HISTORY_VERB_DISABLE, PREFIXES), OPERATOR_WRITE, ("dc",),
+                     refusals={**OLD_SERVERS, 409: "The prefix is not enabled."}),
+        ]  # fmt: skip
+
+    async def versions(self, request: Request) -> Answer:
+        given = request.parameters
+        asked = keys_pb2.ListKeyVersionsRequest(
+            key=_name(request, KEYS), with_prefix="recurse" in given, without_values="no-values" in given, page=given.get("page")
+        )
+        if sum(name in given for name in ("at", "version", "deleted")) > 1:
+            raise BadRequest("give only one of at, version and deleted", field="at")
+        if "limit" in given:
+            asked.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_KEEP)
+        if "deleted" in given:
+            asked.deleted = True
+        elif "version" in given:
+            asked.index = _number(request, "version", 0, MAX_INDEX)
+        elif given.get("at").isdigit():
+            asked.at_index = _number(request, "at", 0, MAX_INDEX)
+        elif "at" in given:
+            try:
+                asked.at_ns = parse_time(given.get("at"))
+            except ValueError:
+                raise BadRequest("at must be an index, or a time such as 2026-03-01T12:00:00Z", field="at") from None
+        page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
+        versions = [_version(each, asked.without_values) for each in page.versions]
+        body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
+        return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index)])
+
+    async def prefixes(self, request: Request) -> Answer:
+        found = await _answer(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
+        body = {"Prefixes": [_prefix(each, each) for each in found.prefixes], "Bytes": found.bytes, "MaxBytes": found.max_bytes}
+        return self._json(request, body, [(b"X-Consul-Index", b"%d" % found.meta.index)])
+
+    async def change(self, verb: keys_pb2.HistoryVerb.ValueType, path: str, request: Request) -> Answer:
+        if "recurse" in request.parameters and verb == keys_pb2.HISTORY_VERB_PURGE:  # or secrets would seem to be gone
+            raise BadRequest("recurse is not possible: purge each key", field="recurse")
+        keep = _number(request, "keep", 1, MAX_KEEP) if "keep" in request.parameters else 0
+        change = keys_pb2.HistoryChange(verb=verb, key=_name(request, path), keep=keep)
+        index = await _answer(self._backends.keys.of(self._other(request)).change_history(change))
+        return self._encoded(request, b"true", [(b"X-Consul-Index", b"%d" % index)])
+
+
+async def _answer(call: Awaitable[T]) -> T:
+    try:
+        return await call
+    except Conflict as error:
+        raise HttpError(409, str(error)) from error
+    except Unsupported as error:
+        raise HttpError(501, f"the history of keys needs version 0.4 on all servers: {error}") from error
+
+
+def _name(request: Request, path: str) -> bytes:
+    return unquote_to_bytes(request.raw_path)[len(path) :]
+
+
+def _number(request: Request, name: str, least: int, most: int) -> int:
+    text = request.parameters.get(name)
+    if not (text.isascii() and text.isdigit() and len(text) <= len(str(most)) and least <= int(text) <= most):
+        raise BadRequest(f"{name} must be a number from {least} to {most}", field=name)
+    return int(text)
+
+
+def _time(time_ns: int) -> str | None:
+    return format_time(time_ns) if time_ns else None
+
+
+def _prefix(prefix: keys_pb2.HistoryPrefix, limits: keys_pb2.HistoryPrefix | keys_pb2.ListKeyVersionsResponse) -> dict[str, Any]:
+    complete = {"CompleteFrom": limits.complete_from, "CompleteFromTime": _time(limits.complete_from_ns)}
+    return {"Prefix": prefix.prefix.decode(errors="replace"), "Keep": prefix.keep, **complete}
+
+
+def _version(version: keys_pb2.KeyVersion, without_values: bool) -> dict[str, Any]:
+    return {
+        "Key": version.key.decode(errors="replace"),
+        "Index": version.index,
+        "Time": _time(version.time_ns),
+        "Deleted": version.deleted,
+        "Value": None if without_values or version.deleted else version.value,
+        "Size": version.size,
+        "Flags": version.flags,
+        "Author": {"Kind": _KINDS.get(version.author_kind, "unknown"), "AccessorID": version.accessor_id, "Name": version.author_name},
+        "Restored": version.restored,
+    }

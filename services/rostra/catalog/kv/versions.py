@@ -1,0 +1,120 @@
+"""A page of the versions of keys, made from the changes in ``store.key_history`` and the present keys. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from heapq import merge
+from itertools import chain, groupby
+from operator import itemgetter
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import asdict
+
+from rostra.catalog.core.key_commands import shown
+from rostra.catalog.core.state import CatalogState
+from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES
+from rostra.catalog.store.sorted_records import end_of_prefix
+from rostra.common.model.key_history import HistoryPrefix, PastChange, Stamp, escaped, key_at, number_at, place_of
+from rostra.common.model.keys import KeyValue
+from rostra.errors import BadRequest, Conflict
+from rostra.v1 import keys_pb2
+
+MAX_VERSIONS: Final = 1000
+
+
+class _Version(NamedTuple):
+    """``number`` is that of its change; 0: it is older than the history. ``record`` is None for a deletion."""
+
+    number: int
+    made: Stamp
+    record: KeyValue | None
+
+
+def prefix_message(prefix: HistoryPrefix) -> keys_pb2.HistoryPrefix:
+    return keys_pb2.HistoryPrefix(
+        prefix=prefix.prefix, keep=prefix.keep, complete_from=prefix.complete_from, complete_from_ns=prefix.complete_from_ns
+    )
+
+
+def fill_page(
+    answer: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, state: CatalogState, sees: Callable[[bytes], bool]
+) -> Iterator[None]:
+    """Yields after each key. The answer shows the state at the first step. Raises ``BadRequest`` and ``Conflict``."""
+    prefix, is_past = state.store.history.covering(request.key), request.WhichOneof("only") in ("at_index", "at_ns")
+    if request.at_index > state.applied_index:
+        raise BadRequest(f"at is after the last index, {state.applied_index}", field="at")
+    if prefix is None:
+        if is_past:
+            raise Conflict(f'history is not enabled for "{shown(request.key)}"')
+        return
+    answer.prefix.CopyFrom(prefix_message(prefix))
+    _limit(answer, request, request.key, prefix.complete_from, prefix.complete_from_ns)
+    try:
+        sent = bytes.fromhex(request.page)
+    except ValueError:
+        raise BadRequest("page is not from an earlier answer", field="page") from None
+    first, size = key_at(sent), 0
+    for key, changes, present in _keys(state, request, first):
+        yield
+        if not sees(key):
+            continue
+        if changes and changes[0].is_first and (index := number_at(changes[0].key) - prefix.base) > prefix.complete_from:
+            _limit(answer, request, key, index, changes[0].made.time_ns)
+        for number, made, record in _chosen(_versions(changes, present), request, prefix):
+            if sent and key == first and number >= number_at(sent):
+                continue
+            value = b"" if record is None or request.without_values else record.value
+            size += len(key) + len(value)
+            if len(answer.versions) >= min(request.limit or MAX_VERSIONS, MAX_VERSIONS) or (answer.versions and size > MAX_ANSWER_BYTES):
+                return
+            is_restored = bool(changes) and (number or number_at(changes[0].key)) <= prefix.base
+            version = answer.versions.add(key=key, value=value, deleted=record is None, restored=is_restored, **asdict(made))
+            if record is not None:
+                version.size, version.flags = len(record.value), record.flags
+            answer.next = place_of(key, number).hex()
+    answer.next = ""
+
+
+def _limit(answer: keys_pb2.ListKeyVersionsResponse, request: keys_pb2.ListKeyVersionsRequest, key: bytes, index: int, ns: int) -> None:
+    """Notes that versions of the key before this index and time may be missing. Raises ``Conflict`` if the request needs them."""
+    if (request.HasField("at_index") and request.at_index < index) or (request.HasField("at_ns") and request.at_ns < ns):
+        raise Conflict(f'the history of "{shown(key)}" is complete only from index {index} on')
+    answer.complete_from, answer.complete_from_ns = max(answer.complete_from, index), max(answer.complete_from_ns, ns)
+
+
+def _keys(
+    state: CatalogState, request: keys_pb2.ListKeyVersionsRequest, first: bytes
+) -> Iterator[tuple[bytes, list[PastChange], KeyValue | None]]:
+    """The keys of the request from ``first`` on, each with its changes and its present record."""
+    first, end = max(first, request.key), end_of_prefix(request.key) if request.with_prefix else request.key + b"\0"
+    places = escaped(first), end and escaped(end)
+    past = chain.from_iterable(state.store.history.changes.copy(*places).parts(*places))
+    present = chain.from_iterable(state.store.keys.below(request.key).parts(first, end))
+    both: Iterator[tuple[bytes, Any]] = merge(((key_at(c.key), c) for c in past), ((r.key, r) for r in present), key=itemgetter(0))
+    for key, group in groupby(both, itemgetter(0)):
+        found = [each for _, each in group]
+        record = found.pop() if isinstance(found[-1], KeyValue) else None
+        yield key, found, record
+
+
+def _versions(changes: Sequence[PastChange], present: KeyValue | None) -> list[_Version]:
+    """The newest first. A change has made what the next one has replaced."""
+    oldest, *later = *(change.before for change in changes), present
+    versions = [] if oldest is None else [_Version(0, Stamp(oldest.modify_index), oldest)]
+    versions += [_Version(number_at(change.key), change.made, record) for change, record in zip(changes, later, strict=True)]
+    return versions[::-1]
+
+
+def _chosen(versions: list[_Version], request: keys_pb2.ListKeyVersionsRequest, prefix: HistoryPrefix) -> list[_Version]:
+    match request.WhichOneof("only"):
+        case "index":
+            return [each for each in versions if each.made.index == request.index]
+        case "at_index":
+            versions = [each for each in versions if each.number <= prefix.base + request.at_index]
+        case "at_ns":
+            versions = [
+                each for each in versions if each.number <= prefix.base + prefix.complete_from or each.made.time_ns <= request.at_ns
+            ]
+        case _:
+            return [each for each in versions[:1] if each.record is None] if request.deleted else versions
+    return [each for each in versions[:1] if each.record is not None]

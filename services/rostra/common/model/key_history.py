@@ -1,0 +1,118 @@
+"""The history of keys: its records and its command, with their messages and limits (docs/design/catalog.md#history-of-keys)."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import asdict
+
+from rostra.common.model.keys import KeyValue
+from rostra.errors import BadRequest
+from rostra.v1 import command_pb2, common_pb2, keys_pb2
+
+HISTORY_LEVEL: Final = 4
+DEFAULT_KEEP: Final = 20
+MAX_KEEP: Final = 1000
+MAX_PREFIX_BYTES: Final = 1024
+NUMBER_BYTES: Final = 8
+
+
+class HistoryChange(Struct, frozen=True):
+    """Enables or disables the history of a prefix, or purges that of a key."""
+
+    verb: keys_pb2.HistoryVerb.ValueType
+    key: bytes
+    keep: int = 0
+
+
+class HistoryPrefix(Struct, frozen=True):
+    """A prefix whose keys have a history. The number of a change is its log index plus ``base``, which is the same in all prefixes. Changes
+    with numbers up to ``base`` came from a backup."""
+
+    prefix: bytes
+    keep: int
+    complete_from: int
+    complete_from_ns: int
+    base: int = 0
+    create_index: int = 0
+    modify_index: int = 0
+
+
+class Stamp(Struct, frozen=True, gc=False):
+    """When and by whom a version was made. ``author_kind`` is an ``AuthorKind``."""
+
+    index: int
+    time_ns: int = 0
+    author_kind: int = common_pb2.AUTHOR_KIND_UNKNOWN
+    accessor_id: str = ""
+    author_name: str = ""
+
+
+class PastChange(Struct, frozen=True, gc=False):
+    """A change of a key, with the record before it. ``key`` is made by ``place_of``. ``is_first``: what was before has been dropped."""
+
+    key: bytes
+    before: KeyValue | None
+    made: Stamp
+    modify_index: int
+    is_first: bool = False
+    create_index: int = 0
+
+
+def escaped(prefix: bytes) -> bytes:
+    """What the places of all keys with the prefix begin with."""
+    return prefix.replace(b"\0", b"\0\1")
+
+
+def place_of(key: bytes, number: int) -> bytes:
+    """Bytes that sort by key, and then by number."""
+    return escaped(key) + b"\0\0" + number.to_bytes(NUMBER_BYTES)
+
+
+def key_at(place: bytes) -> bytes:
+    return place[: -NUMBER_BYTES - 2].replace(b"\0\1", b"\0")
+
+
+def number_at(place: bytes) -> int:
+    return int.from_bytes(place[-NUMBER_BYTES:])
+
+
+def check_history_change(change: HistoryChange) -> None:
+    if change.verb == keys_pb2.HISTORY_VERB_ENABLE:
+        if not 1 <= change.keep <= MAX_KEEP:
+            raise BadRequest(f"keep must be from 1 to {MAX_KEEP}", field="keep")
+        if len(change.key) > MAX_PREFIX_BYTES:
+            raise BadRequest(f"a prefix with a history has at most {MAX_PREFIX_BYTES} bytes", field="key")
+    elif change.verb not in (keys_pb2.HISTORY_VERB_DISABLE, keys_pb2.HISTORY_VERB_PURGE):
+        raise BadRequest("verb must be enable, disable or purge", field="verb")
+    elif change.verb == keys_pb2.HISTORY_VERB_PURGE and not change.key:
+        raise BadRequest("Must provide key", field="key")
+
+
+def history_change_to_proto(change: HistoryChange) -> keys_pb2.HistoryChange:
+    return keys_pb2.HistoryChange(**asdict(change))
+
+
+def history_change_from_proto(message: keys_pb2.HistoryChange) -> HistoryChange:
+    return HistoryChange(message.verb, message.key, message.keep)
+
+
+def prefix_to_proto(record: HistoryPrefix) -> command_pb2.PrefixRecord:
+    return command_pb2.PrefixRecord(**asdict(record))
+
+
+def prefix_from_proto(message: command_pb2.PrefixRecord) -> HistoryPrefix:
+    return HistoryPrefix(*(getattr(message, name) for name in HistoryPrefix.__struct_fields__))
+
+
+def past_to_proto(change: PastChange) -> command_pb2.PastChange:
+    old, made = change.before, keys_pb2.KeyVersion(**asdict(change.made))
+    before = old and keys_pb2.KeyValue(value=old.value, flags=old.flags, modify_index=old.modify_index)
+    return command_pb2.PastChange(place=change.key, before=before, made=made, is_first=change.is_first, modify_index=change.modify_index)
+
+
+def past_from_proto(message: command_pb2.PastChange) -> PastChange:
+    old, made = message.before, Stamp(*(getattr(message.made, name) for name in Stamp.__struct_fields__))
+    before = KeyValue(b"", old.value, old.flags, modify_index=old.modify_index) if message.HasField("before") else None
+    return PastChange(message.place, before, made, message.modify_index, message.is_first)
