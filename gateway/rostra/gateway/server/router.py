@@ -27,6 +27,7 @@ from rostra.gateway.server.unserved import unserved_answer
 from rostra.gateway.settings import GatewaySettings
 
 KEYS: Final = b"/v1/kv/"
+_BEFORE_KEYS: Final = (KEYS, b"/v1/kv-history/", b"/v1/operator/kv-history/")
 MAX_PREPARED: Final = MAX_RESULT_SETS
 """A full table of prepared reads is emptied."""
 MAX_PREPARED_BYTES: Final = 2048
@@ -147,8 +148,8 @@ class Router:
 
 
 def is_redirected(raw_path: bytes) -> bool:
-    """Whether the path is not clean. Behind ``/v1/kv/`` everything is the name of a key, even ``//`` and ``..``."""
-    return not raw_path.startswith(KEYS) and clean_path(raw_path) != raw_path
+    """Whether the path is not clean. Behind ``/v1/kv/`` and its like, everything is the name of a key, even ``//`` and ``..``."""
+    return not raw_path.startswith(_BEFORE_KEYS) and clean_path(raw_path) != raw_path
 
 
 def _to_clean_path(head: Head) -> Answer:

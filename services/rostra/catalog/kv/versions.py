@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from heapq import merge
 from itertools import chain, groupby
 from operator import itemgetter
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec.structs import asdict
 
@@ -14,12 +14,10 @@ from rostra.catalog.core.key_commands import shown
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.common.model.key_history import HistoryPrefix, PastChange, Stamp, escaped, key_at, number_at, place_of
+from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, escaped, key_at, number_at, place_of
 from rostra.common.model.keys import KeyValue
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import keys_pb2
-
-MAX_VERSIONS: Final = 1000
 
 
 class _Version(NamedTuple):
@@ -112,9 +110,8 @@ def _chosen(versions: list[_Version], request: keys_pb2.ListKeyVersionsRequest, 
         case "at_index":
             versions = [each for each in versions if each.number <= prefix.base + request.at_index]
         case "at_ns":
-            versions = [
-                each for each in versions if each.number <= prefix.base + prefix.complete_from or each.made.time_ns <= request.at_ns
-            ]
+            oldest = prefix.base + prefix.complete_from  # the clock of a backup may have been ahead
+            versions = [each for each in versions if each.number <= oldest or each.made.time_ns <= request.at_ns]
         case _:
             return [each for each in versions[:1] if each.record is None] if request.deleted else versions
     return [each for each in versions[:1] if each.record is not None]

@@ -1,4 +1,4 @@
-"""Who caused a command of the log (docs/design/catalog.md#authors). It is only shown to people: applying a command never depends on it."""
+"""Who caused a command of the log (docs/design/catalog.md#authors). It is only recorded: no outcome of a command depends on it."""
 
 from __future__ import annotations
 

@@ -14,6 +14,8 @@ from rostra.v1 import command_pb2, common_pb2, keys_pb2
 HISTORY_LEVEL: Final = 4
 DEFAULT_KEEP: Final = 20
 MAX_KEEP: Final = 1000
+MAX_VERSIONS: Final = 1000
+"""Most versions in an answer."""
 MAX_PREFIX_BYTES: Final = 1024
 NUMBER_BYTES: Final = 8
 

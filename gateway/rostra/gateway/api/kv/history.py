@@ -9,7 +9,7 @@ from urllib.parse import unquote_to_bytes
 
 from rostra.common.access.levels import Resource
 from rostra.common.model.authors import AuthorKind
-from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP
+from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
@@ -63,7 +63,7 @@ class HistoryEndpoints(Subject):
         if sum(name in given for name in ("at", "version", "deleted")) > 1:
             raise BadRequest("give only one of at, version and deleted", field="at")
         if "limit" in given:
-            asked.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_KEEP)
+            asked.limit = min(_number(request, "limit", 1, MAX_INDEX), MAX_VERSIONS)
         if "deleted" in given:
             asked.deleted = True
         elif "version" in given:
@@ -72,7 +72,7 @@ class HistoryEndpoints(Subject):
             asked.at_index = _number(request, "at", 0, MAX_INDEX)
         elif "at" in given:
             try:
-                asked.at_ns = parse_time(given.get("at"))
+                asked.at_ns = min(max(parse_time(given.get("at")), 0), MAX_INDEX // 2)
             except ValueError:
                 raise BadRequest("at must be an index, or a time such as 2026-03-01T12:00:00Z", field="at") from None
         page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
