@@ -402,7 +402,7 @@ class CatalogRole:
             metrics.SERVICES.set(len(store.services))
             metrics.CHECKS.set(len(store.checks))
             metrics.KEYS.set(len(store.keys))
-            metrics.KEY_VERSIONS.set(len(store.history.changes))
+            metrics.KEY_VERSIONS.set(len(store.history))
             metrics.HISTORY_BYTES.set(store.history.size)
             metrics.SESSIONS.set(len(store.sessions))
             metrics.QUERIES.set(len(store.queries))

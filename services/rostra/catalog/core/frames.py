@@ -86,7 +86,7 @@ def record_of(frame: command_pb2.StateFrame, is_known: Callable[[RecordType[Any,
 
 def is_in(store: Store) -> Callable[[RecordType[Any, Any], Any], bool]:
     """Returns a function that says whether the store has a record of a type and key, for ``record_of``."""
-    return lambda row, key: key in row.table(store)
+    return lambda row, key: row.table(store).get(key) is not None
 
 
 def require(holds: bool, problem: str) -> None:

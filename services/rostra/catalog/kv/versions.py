@@ -14,7 +14,7 @@ from rostra.catalog.core.key_commands import shown
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.kv.shared_reads import MAX_ANSWER_BYTES
 from rostra.catalog.store.sorted_records import end_of_prefix
-from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, escaped, key_at, number_at, place_of
+from rostra.common.model.key_history import MAX_VERSIONS, HistoryPrefix, PastChange, Stamp, key_at, number_at, place_of
 from rostra.common.model.keys import KeyValue
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import keys_pb2
@@ -85,8 +85,7 @@ def _keys(
 ) -> Iterator[tuple[bytes, list[PastChange], KeyValue | None]]:
     """The keys of the request from ``first`` on, each with its changes and its present record."""
     first, end = max(first, request.key), end_of_prefix(request.key) if request.with_prefix else request.key + b"\0"
-    places = escaped(first), end and escaped(end)
-    past = chain.from_iterable(state.store.history.changes.copy(*places).parts(*places))
+    past = state.store.history.between(first, end)
     present = chain.from_iterable(state.store.keys.below(request.key).parts(first, end))
     both: Iterator[tuple[bytes, Any]] = merge(((key_at(c.key), c) for c in past), ((r.key, r) for r in present), key=itemgetter(0))
     for key, group in groupby(both, itemgetter(0)):

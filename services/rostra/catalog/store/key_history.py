@@ -7,7 +7,8 @@ values take memory. Changes are noted after their command has succeeded, so noth
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import chain
+from heapq import merge
+from itertools import chain, repeat
 from operator import attrgetter
 from typing import Final
 
@@ -15,9 +16,19 @@ from msgspec.structs import replace
 
 from rostra.catalog.store.key_store import KeyChanges, KeyStore
 from rostra.catalog.store.moment import Moment
-from rostra.catalog.store.sorted_records import MAX_CHUNK, SortedRecords, end_of_prefix
+from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
 from rostra.catalog.store.tables import Table
-from rostra.common.model.key_history import NUMBER_BYTES, HistoryChange, HistoryPrefix, PastChange, Stamp, escaped, number_at, place_of
+from rostra.common.model.key_history import (
+    NUMBER_BYTES,
+    HistoryChange,
+    HistoryPrefix,
+    PastChange,
+    Stamp,
+    escaped,
+    key_at,
+    number_at,
+    place_of,
+)
 from rostra.common.model.keys import KeyValue
 from rostra.errors import Conflict
 from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE
@@ -26,6 +37,10 @@ MAX_BYTES: Final = 64 * 1024 * 1024
 OVERHEAD: Final = 256
 """What a change counts besides its key and the replaced value."""
 MAX_PREFIXES: Final = 256
+SWEPT_CHUNKS: Final = 64
+"""One write frees the dropped changes in so many chunks. All at once would take 0.1 s."""
+FEW: Final = 1000
+"""If more keys are removed together, they stay in their table: a record for each of 100,000 would take 0.2 s."""
 
 
 class KeyHistory:
@@ -35,7 +50,12 @@ class KeyHistory:
         self.prefixes: Table[bytes, HistoryPrefix] = Table()
         self.names: tuple[bytes, ...] = ()
         """The keys of ``prefixes``, for ``startswith``."""
-        self.changes: SortedRecords[PastChange] = SortedRecords()
+        self._changes: SortedRecords[PastChange] = SortedRecords()
+        self._removals: list[tuple[SortedRecords[KeyValue], int, Stamp]] = []
+        """Further changes: keys that were removed together. Servers may differ in where they have a change."""
+        self._dropped = b""
+        """Changes up to this number count as gone. From the place ``_unswept`` on, they may still be in memory."""
+        self._unswept: bytes | None = None
         self.size = 0
         self._sizes: dict[int, tuple[int, int]] = {}
         """The bytes and the time of the changes with each number."""
@@ -48,24 +68,32 @@ class KeyHistory:
         self.prefixes.set(name, prefix)
         self.names = tuple(self.prefixes.keys())
 
-    def get(self, place: bytes) -> PastChange | None:
-        return self.changes.get(place)
+    def __len__(self) -> int:
+        return len(self._changes) + sum(len(gone) for gone, _, _ in self._removals)
 
-    def __contains__(self, place: bytes) -> bool:
-        return place in self.changes
-
-    def put(self, place: bytes, change: PastChange) -> None:
+    def put(self, change: PastChange) -> None:
         """Adds or replaces a change."""
-        old = self.changes.get(place)
-        self.changes.set(place, change)
-        self._count(change, _size(change) - (0 if old is None else _size(old)))
+        old = self._changes.get(change.key)
+        self._changes.set(change.key, change)
+        self._count(number_at(change.key), change.made, _size(change) - (0 if old is None else _size(old)))
+
+    def between(self, first: bytes, end: bytes | None) -> Iterator[PastChange]:
+        """The changes of a range of keys at the time of the call, in order."""
+        places = escaped(first), end and escaped(end)
+        parts, dropped = self._changes.copy(*places).parts(*places), self._dropped
+        found: list[Iterable[PastChange]] = [(change for part in parts for change in part if change.key[-NUMBER_BYTES:] > dropped)]
+        for gone, number, made in self._removals:
+            found.append(map(_removal, chain.from_iterable(gone.copy(first, end).parts(first, end)), repeat(number), repeat(made)))
+        return iter(merge(*found, key=attrgetter("key")))
 
     def capture(self) -> Iterator[tuple[bytes, PastChange]]:
-        """All changes at the time of the call, in order."""
-        return ((change.key, change) for part in self.changes.copy().drain() for change in part)
+        return ((change.key, change) for change in self.between(b"", None))
+
+    def get(self, place: bytes) -> PastChange | None:
+        """Nothing: a restore neither compares a change with the present one, nor raises its modify index."""
+        return None
 
     def changed_after(self, index: int) -> Iterator[tuple[bytes, PastChange]]:
-        """Nothing: no client compares the modify index of a change, so a restore need not raise it."""
         return iter(())
 
     def apply(self, command: HistoryChange, moment: Moment) -> None:
@@ -80,7 +108,9 @@ class KeyHistory:
             raise Conflict("history is not enabled for exactly this prefix")
         else:
             self.set_prefix(name, None)
-            self._forget(self.changes.remove(escaped(name), end_of_prefix(escaped(name))))
+            self._forget(self.between(name, end_of_prefix(name)))
+            self._changes.remove(escaped(name), end_of_prefix(escaped(name)))
+            self._removals = [removal for removal in self._removals if not removal[0].first(name, end_of_prefix(name))]
 
     def concerns(self, changes: KeyChanges) -> bool:
         """False if the changes surely make no version."""
@@ -99,16 +129,19 @@ class KeyHistory:
             before, now = next((each for each in removed if each and each.modify_index < made.index), before), keys.get(key)
             if (before and (before.value, before.flags)) != (now and (now.value, now.flags)):
                 place = place_of(key, prefix.base + made.index)
-                self.put(place, PastChange(place, before, made, made.index))
+                self.put(PastChange(place, before, made, made.index))
                 if now is not None:
                     self._trim(key, prefix.keep)
         for name, records in changes.removed:
             for prefix in self.prefixes:
                 if name.startswith(prefix.prefix) or prefix.prefix.startswith(name):
-                    gone = chain.from_iterable(records.parts(prefix.prefix, end_of_prefix(prefix.prefix)))
-                    self._note_removal([each for each in gone if each.key not in changes.records], prefix.base + made.index, made)
+                    gone = records.copy().remove(prefix.prefix, end_of_prefix(prefix.prefix))
+                    for key in changes.records:
+                        gone.set(key, None)
+                    self._note_removal(gone, prefix.base + made.index, made)
         if self.size > MAX_BYTES:
             self._drop_oldest()
+        self._sweep(SWEPT_CHUNKS)
 
     def begin_anew(self, moment: Moment) -> None:
         """After a restore. The changes stay, but they do not tell what a key was at an index of this log."""
@@ -122,28 +155,34 @@ class KeyHistory:
         if len(self.names) >= MAX_PREFIXES:
             raise Conflict(f"at most {MAX_PREFIXES} prefixes can have a history")
         base = next((prefix.base for prefix in self.prefixes), 0)
+        if not self.names:  # the numbers begin anew
+            self._dropped = b""
         return HistoryPrefix(name, 0, moment.index, moment.date_ns, base, moment.index)
 
-    def _note_removal(self, gone: list[KeyValue], number: int, made: Stamp) -> None:
-        """``gone`` is in order. This is ``put`` for each, in a tenth of the time."""
-        tail, index = place_of(b"", number), made.index
-        added = [PastChange(each.key.replace(b"\0", b"\0\1") + tail, each, made, index) for each in gone]
-        if len(added) <= MAX_CHUNK:
-            for change in added:
-                self.put(change.key, change)
-        else:
-            self._count(added[0], sum([OVERHEAD + len(each.key) for each in added]) + sum([len(each.value) for each in gone]))
-            between = chain.from_iterable(self.changes.remove(added[0].key, added[-1].key).parts())
-            self.changes.put_back(SortedRecords.of(sorted([*between, *added], key=attrgetter("key"))))
+    def _note_removal(self, gone: SortedRecords[KeyValue], number: int, made: Stamp) -> None:
+        if len(gone) <= FEW:
+            for record in gone:
+                self.put(_removal(record, number, made))
+            return
+        size = sum([len(each.key) + len(each.value) for part in gone.parts() for each in part])
+        self._count(number, made, size + len(gone) * OVERHEAD)
+        self._removals.append((gone, number, made))
 
     def _trim(self, key: bytes, keep: int) -> None:
         """Drops all versions of the key but the newest ``keep``."""
+        for gone, number, made in self._removals:
+            for record in filter(None, (gone.get(key), gone.first(b""))):  # one more, so that removals go faster than keys come
+                change = _removal(record, number, made)
+                self._changes.set(change.key, change)
+                gone.set(record.key, None)
+        self._removals = [removal for removal in self._removals if removal[0]]
         start = place_of(key, 0)
-        changes = [*chain.from_iterable(self.changes.parts(start, end_of_prefix(start[:-NUMBER_BYTES])))]
+        changes = self._kept(chain.from_iterable(self._changes.parts(start, escaped(key + b"\0"))))
         if len(changes) > keep or (len(changes) == keep and changes[0].before is not None):
             first = changes[-keep]
-            self._forget(self.changes.remove(start, first.key))
-            self.put(first.key, replace(first, before=None, is_first=True))
+            self._forget(changes[:-keep])
+            self._changes.remove(start, first.key)
+            self.put(replace(first, before=None, is_first=True))
 
     def _drop_oldest(self) -> None:
         """Frees an eighth of the limit, because it looks at every change. The newest log entry stays if it fits."""
@@ -153,22 +192,33 @@ class KeyHistory:
                 break
             last, (size, time_ns) = number, self._sizes.pop(number)
             self.size -= size
-        tail = last.to_bytes(NUMBER_BYTES)
-        self.changes.retain(lambda part: [change for change in part if change.key[-NUMBER_BYTES:] > tail])
+        self._removals = [removal for removal in self._removals if removal[1] > last]
+        self._sweep(len(self._changes))  # what the last time has left
+        self._dropped, self._unswept = last.to_bytes(NUMBER_BYTES), b""
         for prefix in self.prefixes.values():
             if (index := last - prefix.base) > prefix.complete_from:
                 self.set_prefix(prefix.prefix, replace(prefix, complete_from=index, complete_from_ns=time_ns))
 
+    def _sweep(self, chunks: int) -> None:
+        if self._unswept is not None:
+            self._unswept = self._changes.retain(self._kept, self._unswept, chunks)
+
+    def _kept(self, changes: Iterable[PastChange]) -> list[PastChange]:
+        return [change for change in changes if change.key[-NUMBER_BYTES:] > self._dropped]
+
     def _forget(self, removed: Iterable[PastChange]) -> None:
         for change in removed:
-            self._count(change, -_size(change))
+            self._count(number_at(change.key), change.made, -_size(change))
 
-    def _count(self, change: PastChange, size: int) -> None:
+    def _count(self, number: int, made: Stamp, size: int) -> None:
         self.size += size
-        number = number_at(change.key)
         if left := self._sizes.pop(number, (0, 0))[0] + size:
-            self._sizes[number] = left, change.made.time_ns
+            self._sizes[number] = left, made.time_ns
+
+
+def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:
+    return PastChange(place_of(record.key, number), record, made, made.index)
 
 
 def _size(change: PastChange) -> int:
-    return OVERHEAD + len(change.key) + (0 if change.before is None else len(change.before.value))
+    return OVERHEAD + len(key_at(change.key)) + (0 if change.before is None else len(change.before.value))

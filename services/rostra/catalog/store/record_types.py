@@ -125,7 +125,7 @@ RECORDS: Final[Sequence[RecordType[Any, Any]]] = (
         frame="past_change",
         type=PastChange,
         table=lambda store: store.history,
-        put=lambda store, key, change: store.history.put(key, change),
+        put=lambda store, key, change: store.history.put(change),
         from_record=lambda change: (change.key, change),
     ),
 )

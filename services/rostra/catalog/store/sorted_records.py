@@ -77,13 +77,6 @@ class SortedRecords(Generic[R]):
         self._chunks: list[_Chunk] = []
         self._length = 0
 
-    @classmethod
-    def of(cls, records: Sequence[R]) -> SortedRecords[R]:
-        """A table of records that are in order."""
-        table = cls()
-        table._set_chunks([_chunk(tuple(records[start : start + MAX_CHUNK])) for start in range(0, len(records), MAX_CHUNK)])
-        return table
-
     def __len__(self) -> int:
         return self._length
 
@@ -190,10 +183,13 @@ class SortedRecords(Generic[R]):
         self._length -= len(removed)
         return removed
 
-    def retain(self, choose: Callable[[Sequence[R]], Sequence[R]]) -> None:
-        """Keeps of each chunk the records that ``choose`` returns for it."""
-        chosen = ((chunk, choose(self._records(place))) for place, chunk in enumerate(self._chunks))
-        self._set_chunks([chunk if len(kept) == chunk.count else _chunk(tuple(kept)) for chunk, kept in chosen if kept])
+    def retain(self, choose: Callable[[Sequence[R]], Sequence[R]], first: bytes, chunks: int) -> bytes | None:
+        """Keeps of so many chunks, from ``first`` on, the records that ``choose`` returns for each. Returns the key to go on with."""
+        low = self._place(first)
+        before, after = self._chunks[:low], self._chunks[low + chunks :]
+        chosen = (choose(self._records(place)) for place in range(low, len(self._chunks) - len(after)))
+        self._set_chunks([*before, *(_chunk(tuple(kept)) for kept in chosen if kept), *after])
+        return after[0].first if after else None
 
     def put_back(self, removed: SortedRecords[R]) -> None:
         """Adds the records of a range that has none."""

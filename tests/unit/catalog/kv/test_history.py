@@ -162,19 +162,32 @@ def test_a_restore_brings_versions_of_another_log(in_consuls_format: bool) -> No
 
 def test_a_backup_with_a_number_that_could_overflow_is_refused() -> None:
     book, place = enabled(), place_of(b"c/a", 2**64 - 1)
-    book.state.store.history.put(place, PastChange(place, None, Stamp(1), 1))
+    book.state.store.history.put(PastChange(place, None, Stamp(1), 1))
     with pytest.raises(BadSnapshot, match="its place is invalid"):
         parts_of(file_of(book.state))
 
 
 def test_a_large_removal_joins_the_versions_that_are_there() -> None:
-    book, keys = enabled(), [b"c/%03d" % number for number in range(300)]
+    book, keys = enabled(), [b"c/%04d" % number for number in range(1100)]
     for key in keys:
         written = put(book, key, key)
-    book.ok(op("delete-tree", b"c"))
+    with counted_lines() as count:
+        book.ok(op("delete-tree", b"c"))
+    assert count() < 2 * len(keys), "only the sizes are added up"
     assert values(book, b"c/", with_prefix=True) == [value for key in keys for value in (None, key)]
-    assert values(book, b"c/", with_prefix=True, at_index=written, limit=7) == keys
+    assert values(book, b"c/", with_prefix=True, at_index=written) == keys
     assert load(save(book.state)).store.history.size == book.state.store.history.size
+
+
+def test_the_oldest_versions_leave_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_history, "MAX_BYTES", 100_000)
+    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 2)
+    book = enabled()
+    for number in range(1500):
+        put(book, b"c/%d" % (number * 7 % 500), b"%d" % number)
+    history = book.state.store.history
+    assert 300 < len(list(history.capture())) <= len(history) < 450
+    assert len(values(book, b"c/", with_prefix=True, at_index=history.covering(b"c/").complete_from)) == 500
 
 
 def test_a_page_ends_after_two_mib_unless_values_are_left_out() -> None:
@@ -212,6 +225,8 @@ def random_command(rng: random.Random) -> Any:
 @pytest.mark.parametrize("seed", range(6))
 def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(key_history, "MAX_BYTES", limit := (3000, 8000, 10**6)[seed % 3])
+    monkeypatch.setattr(key_history, "FEW", seed % 2)
+    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", seed // 3)
     rng, book, twin, states, answered = random.Random(seed), enabled(keep=5), enabled(keep=5), {}, 0
     for step in range(300):
         command = random_command(rng)
