@@ -15,6 +15,8 @@ from rostra.common.backup.reader import SnapshotReader
 from rostra.common.backup.records import PlacedService, identify
 from rostra.common.model.access import MANAGEMENT_POLICY, AuthMethod, Link, Policy, SetAccess, Token
 from rostra.common.model.catalog import CoordinateUpdate, Weights
+from rostra.common.model.key_history import HistoryChange, HistoryPrefix, PastChange
+from rostra.v1.keys_pb2 import HISTORY_VERB_ENABLE
 from tests.support.consul import Agent, running_consul
 from tests.support.waiting import eventually
 
@@ -134,6 +136,8 @@ def test_consul_restores_every_field_and_what_only_rostra_accepts(consul: Agent)
     for kind in ("connect-proxy", "terminating-gateway", "ingress-gateway", "mesh-gateway", "other"):
         book.register("Upper", skip=True, service=service(kind, kind=kind))
     book.ok(session(ID_1, "upper", node_checks=("spelt", "SPELT")))
+    book.ok(HistoryChange(HISTORY_VERB_ENABLE, b"\0", 5))
+    book.ok(op("set", b"\0/\xff", b"old" * 100_000))
     book.ok(op("set", b"\0/\xff", bytes(500_000)))
     book.ok(set_query(ID_1, "", template=True, service="${name.full}"))
     book.ok(SetAccess(Policy(ID_1, "a/b"), create=True))
@@ -148,6 +152,9 @@ def test_consul_restores_every_field_and_what_only_rostra_accepts(consul: Agent)
             continue  # the leader writes its own rules
         if isinstance(record, AuthMethod) and record.name == "without-config":
             assert ask(consul, f"/v1/acl/auth-method/{record.name}", method="GET")  # 1.8.7 saves only its first auth method
+            continue
+        if isinstance(record, HistoryPrefix | PastChange):
+            assert identify(record) not in back  # Consul keeps no history
             continue
         found = back[identify(record)]
         if isinstance(record, CoordinateUpdate):

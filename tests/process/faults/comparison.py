@@ -15,7 +15,7 @@ from .calls import Answer, Calls
 from .checks import VALID, WRONG_S
 from .fleet import SPARE, Agent, Fleet
 from .history import History, Kind
-from .load import FLOODED, LARGE, REGISTERS, STATUS_S, TOKEN_USES, Load
+from .load import FLOODED, LARGE, PAST, REGISTERS, STATUS_S, TOKEN_USES, Load
 from .locks import KEPT, holder_in
 
 LIMIT_S: Final = 45.0
@@ -103,6 +103,20 @@ class Comparison:
         answers = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._fleet.living}
         assert not any(answer.problem for answer in answers.values()), {name: answer.problem for name, answer in answers.items()}
         return {name: {node["Node"] for node in answer.body} for name, answer in answers.items()}
+
+    async def unequal_histories(self) -> list[str]:
+        """Compares each server's own history of keys with the leader's. Nobody may write these keys any more."""
+        until_s, path = self._history.now_s() + WORK_S + extra_s(WORK_S), f"/v1/kv-history/{PAST}?recurse"
+        servers = [server for server in self._fleet.servers if server.is_on]
+        while True:
+            right, *own = await asyncio.gather(self._get(servers[0], path), *(self._get(each, f"{path}&stale") for each in servers))
+            if right.status == 404:  # an older version is under test
+                return []
+            found = [f"{each.name} has {seen}, not {right}" for each, seen in zip(servers, own, strict=True) if seen.body != right.body]
+            found += [] if right.body and right.body["Versions"] else [f"there are no versions: {right}"]
+            if not found or self._history.now_s() > until_s:
+                return found
+            await asyncio.sleep(PAUSE_S)
 
     async def _differences(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> list[str]:
         for machine in self._fleet.machines:

@@ -22,6 +22,8 @@ from .values import SIZE_MAX, value_of
 REGISTERS: Final = tuple(f"register-{number}" for number in range(4))
 LARGE: Final = tuple(f"{KEYS}{number}" for number in range(6))
 FLOODED: Final = (f"{KEYS}flooded-0", f"{KEYS}flooded-1")
+PAST: Final = "past/"
+"""The keys with a history."""
 SIZES: Final = (10_000, 30_000, 100_000, 200_000, 400_000, SIZE_MAX)
 TOKENS: Final = 2
 """So many stay valid; the oldest is deleted when there are more."""
@@ -52,6 +54,7 @@ class Load:
     async def running(self) -> AsyncIterator[Load]:
         """From entering to leaving."""
         writing = [self._register(), self._register(), self._store(), self._renew_tokens(), *map(self._write, REGISTERS)]
+        writing += [self._make_history()]
         others = [self._read(), self._read(), self._read(), self._look_up(), self._look_up()]
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
         others += [self.timers.pass_locks(), self.timers.renew_a_session()]
@@ -174,6 +177,16 @@ class Load:
             if await self._put_value(self._choose(), key, self._rng.choice(SIZES)):
                 await self._calls.read(Kind.READ, self._choose(), key)
             await self._pause(5)
+
+    async def _make_history(self) -> None:
+        """Enables the history again and again, because storage may be put back to a time before it."""
+        ask, rng = self._calls.ask, self._rng
+        while True:
+            await ask(self._choose(), "PUT", f"/v1/operator/kv-history/{PAST}?keep=5", "operator")
+            for _ in range(10):
+                method, key = rng.choice([*[("PUT", "a"), ("PUT", "b/1"), ("PUT", "b/2")] * 3, ("DELETE", "a"), ("DELETE", "b/?recurse")])
+                await ask(self._choose(), method, f"/v1/kv/{PAST}{key}", body=rng.random() if method == "PUT" else b"")
+                await self._pause(3)
 
     async def _put_value(self, agent: Agent, key: str, size: int) -> bool:
         label = f"{key}/{next(self._numbers)}/{size}"

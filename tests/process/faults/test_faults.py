@@ -112,11 +112,12 @@ async def _run(fleet: Fleet, history: History, seed: int, rounds: Sequence[Round
                     raise AssertionError(f"the last write did not reach the watchers of {load.unwatched}") from None
                 await comparison.until_true()
                 lost = checks.nothing_acknowledged_is_lost(history, await comparison.catalogs())
+                unequal = await comparison.unequal_histories()
         except ExceptionGroup as group:
             return {HEALS: [f"{nemesis.doing}: {reason}" for reason in _reasons(group)]}
         finally:
             history.note_pressure()
-    return {HEALS: [], "nothing acknowledged is lost": lost}
+    return {HEALS: [], "nothing acknowledged is lost": lost, "servers have the same history of keys": unequal}
 
 
 def _reasons(error: BaseException) -> list[str]:

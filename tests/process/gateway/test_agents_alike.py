@@ -216,6 +216,10 @@ ELSEWHERE = {
         ("/v1/operator/secrets", "/v1/operator/secrets/authority", "/v1/operator/secrets/gossip-key"),
         "not of Consul; tests/process/admission/test_secrets.py",
     ),
+    **dict.fromkeys(
+        ("/v1/kv-history/{key}", "/v1/operator/kv-history", "/v1/operator/kv-history/{prefix}"),
+        "not of Consul; tests/process/keys/test_history.py",
+    ),
     "/v1/agent/version": "not in 1.8.7; tests/unit/gateway/api/agent/test_agent.py",
     "/v1/operator/autopilot/state": "not in 1.8.7; tests/process/cluster/test_membership.py",
     "/v1/operator/raft/transfer-leader": "not in 1.8.7; tests/process/consensus/test_operator.py",

@@ -78,6 +78,7 @@ COMMANDS: Final[Mapping[str, Fields]] = {
     "destroy_session": {"id": SESSION},
     "set_query": {"query": {"id": new_id(), "name": "written", "service": {"service": "web"}}, "create": True},
     "remove_query": {"id": "$spare_query"},
+    "history": {"verb": "HISTORY_VERB_ENABLE", "key": b"other/", "keep": 1},
     "restore": {"restore_id": bytes(16), "last": True},
     "set_access": new_token(new_id())["set_access"],
     "remove_access": {"kind": "ACL_KIND_AUTH_METHOD", "id": "method"},
@@ -147,6 +148,8 @@ def _of_the_catalog() -> Iterator[Sample]:
     yield sample("QueryService/DeleteQuery", {"id": _UNKNOWN}, has_no_record=True)
     yield sample("QueryService/CreateQuery", {"query": {"session": _UNKNOWN, "service": {"service": "web"}}}, has_no_record=True)
     yield sample("SessionService/DestroySession", {"id": _UNKNOWN}, has_no_record=True)
+    yield sample("KeyValueService/ListKeyVersions", {"key": b"app/", "with_prefix": True}, is_filtered=True)
+    yield sample("KeyValueService/ChangeHistory", {"change": COMMANDS["history"]})
     yield sample("ConsoleService/Find", {"query": "a"})
     yield sample("CatalogStreamService/GetBarrier")
     yield sample("CatalogStreamService/CheckMembers")

@@ -37,6 +37,9 @@ PUT /v1/catalog/register {{"Node":"n1","Address":"10.0.0.1","NodeMeta":{{"canary
 PUT /v1/catalog/register {{"Node":"n1","Address":"10.0.0.1","SkipNodeUpdate":true,"Service":{{"Service":"canary"}},"Check":{{"Name":"canary in trouble","ServiceID":"canary","Status":"warning"}}}}
 PUT /v1/catalog/register {{"Node":"mine","Address":"10.7.7.7","Service":{{"Service":"mine","Port":1}}}}
 PUT /v1/coordinate/update {{"Node":"sycamore","Coord":{{"Vec":[0,0,0,0,0,0,0,0],"Error":1,"Adjustment":0,"Height":0.001}}}}
+PUT /v1/operator/kv-history/app/
+PUT /v1/operator/kv-history/spare/
+PUT /v1/kv/app/x canary before
 PUT /v1/kv/app/x canary
 PUT /v1/kv/mine/key shown
 {unit.SESSION} = PUT /v1/session/create {{"Node":"n1","Name":"canary","TTL":"1h","NodeChecks":[]}}

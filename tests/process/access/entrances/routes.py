@@ -36,6 +36,12 @@ GET /v1/health/service/medlar?stale
 GET /v1/catalog/nodes?index=1&wait=1ms
 GET /v1/kv/tulip/open?index=1&wait=1ms
 GET /v1/kv/?recurse&stale
+GET /v1/kv-history/app/x
+GET /v1/kv-history/app/?recurse
+DELETE /v1/kv-history/app/lock
+GET /v1/operator/kv-history
+PUT /v1/operator/kv-history/new/
+DELETE /v1/operator/kv-history/spare/
 GET /v1/query/laurel/execute?cached
 GET /v1/agent/version
 GET /v1/agent/processes
@@ -126,7 +132,7 @@ NOT_HERE: Final = (
 """Shared requests that are not sent."""
 
 NO_RECORD: Final = re.compile(r"absent|00000000-1111")
-LISTS: Final = re.compile(r'^GET /v1/kv/.*\?(recurse|keys)|^GET /v1/kv/.*index=|"Verb":"get|token/self')
+LISTS: Final = re.compile(r'^GET /v1/kv(-history)?/.*\?(recurse|keys)|^GET /v1/kv/.*index=|"Verb":"get|token/self')
 """A transaction leaves out what may not be read. A blocking query finds no hidden key. Callers may read their own token."""
 
 _CONSTANTS: Final = {

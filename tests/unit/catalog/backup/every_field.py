@@ -15,6 +15,8 @@ from rostra.catalog.store.record_types import RECORDS
 from rostra.common.backup.records import PlacedService
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.catalog import Service
+from rostra.common.model.key_history import place_of
+from rostra.common.model.keys import KeyValue
 
 from ..helpers import Book
 
@@ -29,8 +31,10 @@ GIVEN: Mapping[str, object] = {
     "Policy.id": POLICY_ID, "Policy.rules": 'operator = "read"', "Role.id": POLICY_ID, "Link.id": POLICY_ID, "Link.name": "",
     "Token.accessor_id": NODE_ID, "Token.expiration_time_ns": 2**62 + 1, "AuthMethod.config": '{"b": 1.0, "a": [100000000000000000000]}',
     "BindingRule.id": NODE_ID, "PreparedQuery.id": NODE_ID, "PreparedQuery.session": SESSION_ID, "QueryTemplate.type": "name_prefix_match",
+    "PastChange.key": place_of(b"k", 5), "PastChange.before": KeyValue(b"", b"old", 3, modify_index=4), "PastChange.create_index": 0,
+    "Stamp.author_kind": 3, "HistoryPrefix.keep": 7,
 }  # fmt: skip
-"""The values that cannot be just any. A stored link has no name."""
+"""The values that cannot be just any. A stored link has no name, and a past change stores only a part of the key."""
 
 
 def every_field() -> CatalogState:

@@ -13,6 +13,7 @@ from rostra.common.backup.records import PlacedService
 from rostra.common.model.access import AuthMethod, Membership, Policy, SetAccess
 from rostra.common.model.catalog import SERF_HEALTH, HealthStatus, Locality
 from rostra.common.model.commands import encode_command
+from rostra.common.model.key_history import HistoryPrefix, PastChange, Stamp
 from rostra.common.model.keys import KeyValue
 from rostra.common.model.topics import key_topic
 from rostra.errors import Conflict
@@ -41,7 +42,9 @@ def test_both_formats_bring_back_every_field_of_every_type() -> None:
     source, own, consuls = every_field(), Book(), Book()
     restore(own, file_of(source))
     restore(consuls, file_of(source, in_consuls_format=True))
-    assert stored(consuls.state) == stored(own.state) == [replace(each, create_index=1, modify_index=1) for each in stored(source)]
+    anew = {HistoryPrefix: {"complete_from": 1, "complete_from_ns": 1000, "base": 5}}
+    expected = [replace(each, create_index=1, modify_index=1, **anew.get(type(each), {})) for each in stored(source)]
+    assert stored(consuls.state) == stored(own.state) == expected
     assert save(consuls.state) == save(own.state)
 
 
@@ -67,7 +70,7 @@ def test_each_frame_of_the_state_is_in_backups_or_belongs_to_this_log() -> None:
 
 def test_each_field_has_consuls_name_or_is_known_to_be_ours() -> None:
     """A new field that Consul has too needs a row in ``consul_fields.NAMES``. Otherwise it is lost on the way to and from Consul."""
-    kinds = types_in(stored(every_field()))
+    kinds = types_in(stored(every_field())) - {HistoryPrefix, PastChange, Stamp}  # these are in the file as frames
     assert {f"{kind.__name__}.{field.attribute}" for kind in kinds for field in _fields(kind) if field.is_own} == {
         "Token.invitation", "Invitation.for_servers", "Invitation.max_uses", "Invitation.uses",
         "Token.membership", *(f"Membership.{name}" for name in Membership.__struct_fields__),

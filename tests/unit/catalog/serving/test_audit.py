@@ -45,12 +45,14 @@ from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration,
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.commands import COMMANDS
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import CatalogVerb, CheckOperation, KeyOperation, KeyVerb, NodeOperation, ServiceOperation, Transaction
 from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
 from rostra.common.role_clients.catalog_stream import NumberedWrite, prepare_write
 from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.errors import Conflict, PermissionDenied, RostraError, Unavailable, UnknownOutcome
+from rostra.v1.keys_pb2 import HISTORY_VERB_DISABLE, HISTORY_VERB_ENABLE, HISTORY_VERB_PURGE
 from tests.support.waiting import until
 
 from ..conftest import World, stop
@@ -107,6 +109,9 @@ TOUCHED: list[tuple[Command, list[Change]]] = [
     (AdmitNode(Token("accessor", "secret", node_identities=(NodeIdentity("a", "dc1"),))), [Change("admit", "node", "a", "accessor")]),
     (NoteMember("accessor", 1, Membership()), [Change("renew", "node", id="accessor")]),
     (SetSecrets(Heritage("a", "k", (), "consul.")), [Change("set", "secrets of the cluster")]),
+    (HistoryChange(HISTORY_VERB_ENABLE, b"a/", 5), [Change("enable", "key history", "a/")]),
+    (HistoryChange(HISTORY_VERB_DISABLE, b"a/"), [Change("disable", "key history", "a/")]),
+    (HistoryChange(HISTORY_VERB_PURGE, b"a/b"), [Change("purge", "key history", "a/b")]),
     (ExpireTokens(), [Change("expire", "token")]),
 ]
 

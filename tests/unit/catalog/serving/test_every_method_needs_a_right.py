@@ -10,6 +10,7 @@ import pytest
 from google.protobuf.message import Message
 from grpc import aio
 
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.rpc.caller import acting_for
 from rostra.v1 import (
     acl_pb2,
@@ -99,6 +100,9 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "DeleteKeys": {"key": b"app/", "with_prefix": True},
     "Transact": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_SET, "key": b"app/x"}}]}},
     "StreamTransaction": {"transaction": {"operations": [{"key": {"verb": keys_pb2.KEY_VERB_GET_TREE, "key": b"app/"}}]}},
+    "ListKeyVersions": {"key": b"app/x"},
+    "ListHistoryPrefixes": {},
+    "ChangeHistory": {"change": {"verb": keys_pb2.HISTORY_VERB_PURGE, "key": b"app/x"}},
     "WatchKeys": {"with_prefix": True},
     "CreateSession": {"session": {"node": "n1"}},
     "DestroySession": {"id": SESSION},
@@ -152,6 +156,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     world = await start(settings(tmp_path))
     Servers(world, "a", "b")
     await world.role.writes.write(op("lock", b"app/lock", session=SESSION))
+    await world.role.writes.write(HistoryChange(keys_pb2.HISTORY_VERB_ENABLE, b"app/", 5))
     yield world
     await stop(world.task)
 

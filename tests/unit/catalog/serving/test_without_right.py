@@ -29,11 +29,13 @@ from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration,
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.commands import COMMANDS
 from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.key_history import HistoryChange
 from rostra.common.model.keys import CatalogVerb, CheckOperation, KeyVerb, NodeOperation, ServiceOperation, Transaction
 from rostra.common.model.queries import RemoveQuery
 from rostra.common.model.sessions import DestroySession
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied, RostraError
+from rostra.v1.keys_pb2 import HistoryVerb
 
 from ..conftest import World, stop
 from ..guarded import MANAGEMENT, QUERY, SESSION, in_process, on_stream, settings, start, token
@@ -107,6 +109,7 @@ ALL = [
     RemoveAccess(AccessKind.POLICY, ID_1),
     BeginAccess(),
     ExpireTokens(),
+    *(HistoryChange(verb, b"app/x", 5) for verb in HistoryVerb.values()),
     AdmitNode(Token(ID_1, "secret")),
     NoteMember(ID_1, 1, Membership()),
     SetSecrets(Heritage("a", "k", (), "consul.")),
