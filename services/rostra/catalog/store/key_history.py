@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import chain, repeat
 from operator import attrgetter
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -89,7 +89,7 @@ class KeyHistory:
     def capture(self) -> Iterator[tuple[bytes, PastChange]]:
         return ((change.key, change) for change in self.between(b"", None))
 
-    def get(self, place: bytes) -> PastChange | None:
+    def get(self, place: bytes) -> Any:
         """Nothing: a restore neither compares a change with the present one, nor raises its modify index."""
         return None
 

@@ -110,7 +110,7 @@ def prefix_from_proto(message: command_pb2.PrefixRecord) -> HistoryPrefix:
 
 def past_to_proto(change: PastChange) -> command_pb2.PastChange:
     old, made = change.before, keys_pb2.KeyVersion(**asdict(change.made))
-    before = old and keys_pb2.KeyValue(value=old.value, flags=old.flags, modify_index=old.modify_index)
+    before = None if old is None else keys_pb2.KeyValue(value=old.value, flags=old.flags, modify_index=old.modify_index)
     return command_pb2.PastChange(place=change.key, before=before, made=made, is_first=change.is_first, modify_index=change.modify_index)
 
 
