@@ -106,6 +106,9 @@ class KeyHistory:
             self._trim(name, 1)
         elif known is None:
             raise Conflict("history is not enabled for exactly this prefix")
+        elif len(self.names) == 1:  # the numbers begin anew
+            self.set_prefix(name, None)
+            self._changes, self._removals, self._sizes, self._dropped, self.size = SortedRecords(), [], {}, b"", 0
         else:
             self.set_prefix(name, None)
             self._forget(self.between(name, end_of_prefix(name)))
@@ -155,8 +158,6 @@ class KeyHistory:
         if len(self.names) >= MAX_PREFIXES:
             raise Conflict(f"at most {MAX_PREFIXES} prefixes can have a history")
         base = next((prefix.base for prefix in self.prefixes), 0)
-        if not self.names:  # the numbers begin anew
-            self._dropped = b""
         return HistoryPrefix(name, 0, moment.index, moment.date_ns, base, moment.index)
 
     def _note_removal(self, gone: SortedRecords[KeyValue], number: int, made: Stamp) -> None:

@@ -228,6 +228,8 @@ def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monk
     monkeypatch.setattr(key_history, "FEW", seed % 2)
     monkeypatch.setattr(key_history, "SWEPT_CHUNKS", seed // 3)
     rng, book, twin, states, answered = random.Random(seed), enabled(keep=5), enabled(keep=5), {}, 0
+    for each in (book, twin) if seed < 4 else ():
+        each.ok(HistoryChange(ENABLE, b"d", 2))
     for step in range(300):
         command = random_command(rng)
         book.do(command), twin.do(command)
@@ -237,7 +239,7 @@ def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monk
         assert twin.state.store.history.size == book.state.store.history.size <= limit
         now = book.state.applied_index
         states[now] = [(key, each.value, each.flags) for key, each in book.state.store.keys.capture()]
-        key, index = rng.choice([b"c/", *KEYS]), max(2, now - rng.randrange(25))
+        key, index = rng.choice([b"c/", *KEYS]), max(min(states), now - rng.randrange(25))
         whole, is_prefix = page(book, key, with_prefix=key == b"c/"), key == b"c/"
         for at in ({"at_index": index}, {"at_ns": index * 1000}):
             if not whole.HasField("prefix") or index < whole.complete_from:
