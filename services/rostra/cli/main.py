@@ -79,10 +79,17 @@ CLIENTS = {
     "join": "Join an agent to a cluster",
     "keyring": "List and change the keys of gossip encryption",
     "kv delete": "Delete a key, or all keys with a prefix",
+    "kv diff": "Show what changed in a key or a prefix with a history",
     "kv export": "Save keys as JSON",
     "kv get": "Show a key, or all keys with a prefix",
+    "kv history": "List the versions of a key, with time and author",
+    "kv history disable": "End the history of a prefix, and drop its versions",
+    "kv history enable": "Keep the versions of all keys with a prefix",
+    "kv history list": "List the prefixes with a history",
+    "kv history purge": "Drop the old versions of a key",
     "kv import": "Write the keys of a saved file",
     "kv put": "Write a key",
+    "kv rollback": "Give a key or a prefix the values of an earlier moment",
     "leave": "Leave the cluster and stop the agent",
     "lock": "Run a program while it holds a lock",
     "login": "Get a token for the credentials of another system",
@@ -249,7 +256,7 @@ def function_of(command: str) -> Callable[[Sequence[str]], int | None]:
     ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
     is_shared = words[0] in ("catalog", "node", "operator", "query", "services") or (words[0], len(words)) in (("acl", 3), ("invite", 2))
-    if words[0] == "rotate" and words[1] != "token":
+    if (words[0] == "rotate" and words[1] != "token") or (words[0], len(words)) == ("kv", 3):
         is_shared = True
     verb = f"_{words.pop()}" if is_shared else ""
     module = importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}")

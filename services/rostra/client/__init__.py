@@ -15,7 +15,7 @@ docs/guides/use/python.md has more.
 ``health``      instances of services; ``choosing`` chooses one
 ``httpx``       transports that call a service by its name, and need httpx; ``calling`` decides what they repeat
 ``httpx2``      the same for httpx2
-``keys``        keys and values
+``keys``        keys and values; ``history`` reads and restores old ones, with ``transactions``
 ``locks``       locks and elections, with ``sessions``
 ``stream``      registers a program without an agent, over gRPC; ``stream_calls`` has its calls, and needs grpcio;
                 ``program`` has its values
@@ -37,6 +37,7 @@ from rostra.client.errors import (
     BadAnswer,
     BadSetting,
     ClientError,
+    Conflict,
     Forbidden,
     LockLost,
     LockTaken,
@@ -55,15 +56,19 @@ if TYPE_CHECKING:
         WARNING,
         Check,
         CheckResult,
+        Difference,
         Entry,
+        History,
         Instance,
         KeyChange,
         Known,
         KnownSettings,
         Node,
+        Rollback,
         Service,
         ServiceChange,
         Status,
+        Version,
     )
 else:
 
@@ -88,8 +93,11 @@ __all__ = [
     "CheckResult",
     "Client",
     "ClientError",
+    "Conflict",
+    "Difference",
     "Entry",
     "Forbidden",
+    "History",
     "Instance",
     "KeyChange",
     "Known",
@@ -101,7 +109,9 @@ __all__ = [
     "NotReachable",
     "OutcomeUnknown",
     "Refused",
+    "Rollback",
     "Service",
     "ServiceChange",
     "Status",
+    "Version",
 ]

@@ -14,6 +14,7 @@ import re
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
+from datetime import datetime
 from functools import cache, partial, reduce, wraps
 from typing import Any, Final, TypeAlias, TypeVar, cast
 
@@ -22,6 +23,8 @@ from rostra.client.errors import BadSetting
 Function = TypeVar("Function", bound=Callable[..., Any])
 Convert: TypeAlias = Callable[[str, Any], Any]
 """Takes the name of an argument and its value."""
+Moment: TypeAlias = int | datetime
+"""An index of the log, or a time. A time without a zone is local."""
 
 UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 PART: Final = r"(\d+(?:\.\d+)?|\.\d+)(ns|us|µs|ms|s|m|h)"
@@ -67,6 +70,10 @@ def _whole_number(name: str, value: Any) -> int:
         return int(value) if isinstance(value, str) else operator.index(value)
     except (TypeError, ValueError):
         raise BadSetting(f"{name}: expected a whole number, not {value!r:.60}") from None
+
+
+def _moment(name: str, value: Any) -> Moment:
+    return value if isinstance(value, datetime) else _whole_number(name, value)
 
 
 def _truth(name: str, value: Any) -> bool:
@@ -143,7 +150,7 @@ def _wrong(name: str, expected: str, value: object) -> BadSetting:
 
 PLAIN: Final[Mapping[str, Convert]] = {
     "float": seconds, "int": _whole_number, "bool": _truth, "str": _text, "bytes | str": _data, "Status": _status,
-    "Mapping[str, str]": partial(_mapping, _text), "Mapping[str, Any]": partial(_mapping, _json),
+    "Mapping[str, str]": partial(_mapping, _text), "Mapping[str, Any]": partial(_mapping, _json), "Moment": _moment,
 }  # fmt: skip
 """By annotation. Others are ``Sequence[…]``, or name classes of the function's module."""
 

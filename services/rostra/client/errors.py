@@ -6,6 +6,7 @@ ClientError
     Refused                 the agent answered with an error: ``status`` and its text
         Forbidden           the token lacks a right
         NotFound            there is no such thing
+        Conflict            the history of keys does not reach back so far, or a rollback cannot go on
     BadAnswer               the answer is not one of Consul's API, or too large
     BadSetting              an address, a file or an argument makes no sense (also a ``ValueError``)
     LockTaken               somebody else held the lock for as long as the caller wanted to wait
@@ -41,6 +42,10 @@ class Forbidden(Refused):
 
 class NotFound(Refused):
     """There is no such thing, or no healthy instance of the service."""
+
+
+class Conflict(Refused):
+    """The history of keys does not reach back so far, or a rollback cannot go on."""
 
 
 class BadAnswer(ClientError):

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import AsyncIterator, Mapping
 from typing import Final, TypeAlias, cast
 
-from rostra.client.arguments import checked
+from rostra.client import history
+from rostra.client.arguments import Moment, checked
 from rostra.client.connection import Answer
-from rostra.client.errors import BadSetting
+from rostra.client.errors import BadAnswer, BadSetting, Conflict
 from rostra.client.following import Copies, Copy
+from rostra.client.history import Dialogue, Result
 from rostra.client.http import Http, path_of_key
-from rostra.client.values import Anything, Entry, KeyChange, KnownSettings
+from rostra.client.values import Anything, Difference, Entry, History, KeyChange, KnownSettings, Rollback, Version
 from rostra.client.watching import Watcher, difference
 
 ANYTHING: Final = Anything.ANYTHING
@@ -27,8 +30,11 @@ class Keys:
         self._settings = settings
 
     @checked
-    async def get(self, key: str, *, stale: bool = False, timeout: float | None = None) -> Entry | None:
-        """None if there is no such key."""
+    async def get(self, key: str, *, at: Moment | None = None, stale: bool = False, timeout: float | None = None) -> Entry | None:
+        """None if there is no such key. ``at`` is an index or a time; it raises ``Conflict`` if the history does not reach back so far."""
+        if at is not None:
+            found, _ = await self._run(history.entries(key, False, at), timeout, stale)
+            return next(iter(found), None)
         answer = await self._http.ask("GET", _path(key), _query(stale), timeout=timeout, accepted=(200, 404))
         return next(iter(answer.each(Entry.from_json)), None)
 
@@ -66,6 +72,31 @@ class Keys:
         await self._http.ask("DELETE", _path(prefix), {"recurse": ""}, timeout=timeout)
 
     @checked
+    async def history(self, key: str, *, recurse: bool = False, timeout: float | None = None) -> History:
+        """The versions of the key, or with ``recurse`` of all keys that begin with it. Raises ``Conflict`` if it has no history."""
+        found, _ = await self._run(history.versions(key, recurse, {}), timeout)
+        return History(tuple(map(Version.from_json, found["Versions"])), found["CompleteFrom"])
+
+    @checked
+    async def diff(
+        self, key: str, *, since: Moment | None = None, until: Moment | None = None, recurse: bool = False, timeout: float | None = None
+    ) -> tuple[Difference, ...]:
+        """What changed between two moments; ``until`` is now by default. Without ``since``, the change at ``until``, or the last one."""
+        return await self._run(history.diff(key, recurse, since, until), timeout)
+
+    @checked
+    async def rollback(
+        self, key: str, to: Moment, *, recurse: bool = False, partial: bool = False, timeout: float | None = None
+    ) -> Rollback:
+        """Gives the keys the values and flags of that moment, and deletes newer ones. Raises ``Conflict`` at a key that is locked or
+        changes meanwhile. ``partial`` allows several transactions, and leaving out keys that cannot be read or named."""
+        rollback, steps, risks = await self._run(history.plan(key, recurse, to), timeout)
+        if risks and not partial:
+            raise Conflict(f"{'; '.join(risks)}. Nothing was changed; partial=True allows it", 409)
+        await self._run(history.apply(steps), timeout)
+        return rollback
+
+    @checked
     async def watch(self, prefix: str, *, stale: bool = False) -> AsyncIterator[KeyChange]:
         """The keys that begin with the prefix now, and then each change. It never ends by itself: it waits for a lost agent, and goes on
         with what has changed."""
@@ -85,6 +116,20 @@ class Keys:
         watcher = Watcher(self._http, _path(key), _query(stale))
         while True:
             yield next(iter((await watcher.next()).each(Entry.from_json)), None)
+
+    async def _run(self, dialogue: Dialogue[Result], timeout: float | None, stale: bool = False) -> Result:
+        """``timeout`` is for each request."""
+        answer = None
+        while True:
+            try:
+                method, path, query, body = dialogue.send(answer)
+            except StopIteration as end:
+                return cast(Result, end.value)
+            except (LookupError, TypeError, json.JSONDecodeError) as error:
+                raise BadAnswer(f"the answer is not one of rostra's HTTP API: {error!r}") from None
+            answer = await self._http.ask(
+                method, path, _query(stale, **query), body, timeout=timeout, is_repeatable=method == "GET", accepted=history.ACCEPTED
+            )
 
     async def _write(
         self, method: str, key: str, query: dict[str, str], expected: Entry | Anything | None, value: bytes, timeout: float | None

@@ -126,6 +126,9 @@ class Keys(Part[keys.Keys]):
     put = Blocking(keys.Keys.put)
     delete = Blocking(keys.Keys.delete)
     delete_all = Blocking(keys.Keys.delete_all)
+    history = Blocking(keys.Keys.history)
+    diff = Blocking(keys.Keys.diff)
+    rollback = Blocking(keys.Keys.rollback)
     watch = Looping(keys.Keys.watch)
     watch_one = Looping(keys.Keys.watch_one)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from binascii import a2b_base64
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime
 from enum import Enum
 from typing import Any, Final, Literal, TypeAlias
 
@@ -200,6 +201,51 @@ class Entry:
     def from_json(cls, record: Mapping[str, Any]) -> Entry:
         value = a2b_base64(record["Value"] or "")
         return cls(record["Key"], value, record["Flags"], record["ModifyIndex"], record.get("Session", ""))
+
+
+@dataclass(frozen=True, slots=True)
+class Version:
+    """What a key was from one change on. ``value`` is None for a deletion, and ``time`` for a change before the history began.
+    ``author`` is the name of the token, else its accessor ID, else what made the change. ``is_restored``: it came from a backup."""
+
+    key: str
+    value: bytes | None
+    flags: int
+    index: int
+    time: datetime | None
+    author: str
+    is_restored: bool
+
+    @classmethod
+    def from_json(cls, record: Mapping[str, Any]) -> Version:
+        value, by = None if record["Deleted"] else a2b_base64(record["Value"] or ""), record["Author"]
+        time, author = record["Time"] and datetime.fromisoformat(record["Time"]), by["Name"] or by["AccessorID"] or by["Kind"]
+        return cls(record["Key"], value, record["Flags"], record["Index"], time, author, record["Restored"])
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """Versions in order of key, the newest first. None is missing from the index ``complete_from`` on."""
+
+    versions: tuple[Version, ...]
+    complete_from: int
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A key whose value or flags differ between two moments. None: it did not exist."""
+
+    key: str
+    before: Entry | None
+    after: Entry | None
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    """What a rollback has changed. One to the index ``undo_to`` undoes it."""
+
+    differences: tuple[Difference, ...]
+    undo_to: int
 
 
 class KnownSettings(Mapping[str, str]):

@@ -26,12 +26,18 @@ def run(arguments: Sequence[str]) -> None:
         arguments="[KEY_OR_PREFIX]",
     )
     add_server_flags(parser)
+    parser.value("at", "Show what was there at this index or time; see kv history.", default=None, metavar="moment")
     parser.switch("base64", "Show values in base64.")
     parser.switch("detailed", "Show the indexes, the flags and the session too.")
     parser.switch("keys", "Show the names of all keys that begin with the prefix, cut behind the next separator.")
     parser.switch("recurse", "Show all keys that begin with the prefix, with their values.")
     parser.value("separator", "For -keys; empty: whole names.", default="/", metavar="text")
     options = parser.parse(arguments)
+    if options.at is not None:
+        from rostra.cli.key_history import print_past  # only -at pays for it
+
+        print_past(options)
+        return
     argument, store = key_argument(options.arguments), KeyStore(Api(options))
     key = store.name_of(argument, is_prefix=options.keys or options.recurse)
     if options.keys:

@@ -4,37 +4,23 @@ from __future__ import annotations
 
 import json
 import sys
-from base64 import b64encode
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from rostra.cli.files import data_of, json_of
 from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import OK, Api
 from rostra.cli.key_store import KeyStore, has_hidden_characters
 from rostra.cli.output import complain, print_line, tracked, visible
+from rostra.client.transactions import BODY_SIZE_MAX, Batch, Write, batches
 from rostra.common.base64_text import decode_base64
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, Conflict
 
 OPERATIONS_MAX: Final = 64
-BODY_SIZE_MAX: Final = 512 * 1024
 """Of one transaction, in Consul."""
 CONFLICT: Final = 409
-
-
-class Entry(NamedTuple):
-    key: str
-    flags: int
-    value: bytes
-
-
-class Batch(NamedTuple):
-    """Keys that are written together, and the transaction that does it."""
-
-    entries: list[Entry]
-    body: bytes
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -55,11 +41,11 @@ def run(arguments: Sequence[str]) -> None:
             raise BadRequest("Error! -prefix is not UTF-8", field="prefix")
         entries = [entry._replace(key=f"{folder}/{entry.key.removeprefix('/')}") for entry in entries]
     api = Api(options)
-    batches = list(_batches(entries))
+    steps = list(batches(entries, OPERATIONS_MAX))
     # On a terminal the names of the keys show how far it is. If they go to a file, a bar does.
-    for batch in batches if sys.stdout.isatty() else tracked(batches, "Importing"):
+    for batch in steps if sys.stdout.isatty() else tracked(steps, "Importing"):
         _write(api, batch)
-        for entry in batch.entries:
+        for entry in batch.writes:
             print_line(f"Imported: {visible(entry.key)}")
     # They are not refused, because an export must import whole.
     if odd := [entry.key for entry in entries if entry.key.startswith("/") or has_hidden_characters(entry.key)]:
@@ -67,7 +53,7 @@ def run(arguments: Sequence[str]) -> None:
         complain(f"Warning: a slash at the start, or a character that cannot be printed, is now part of a name: {odd[0]!r}{more}")
 
 
-def _entries(arguments: Sequence[str]) -> list[Entry]:
+def _entries(arguments: Sequence[str]) -> list[Write]:
     """What to write. Raises ``BadRequest`` for the first mistake."""
     if not arguments:
         raise BadRequest("Error! Missing DATA argument")
@@ -92,7 +78,7 @@ def _is_file(argument: str) -> bool:
         return False
 
 
-def _entry(number: int, item: Any) -> Entry:
+def _entry(number: int, item: Any) -> Write:
     """Names of fields count in any case, and what is absent or null is empty, as in Consul."""
     fields = {name.lower(): value for name, value in item.items()} if isinstance(item, dict) else {}
     key, flags, value = fields.get("key"), fields.get("flags") or 0, fields.get("value") or ""
@@ -106,35 +92,13 @@ def _entry(number: int, item: Any) -> Entry:
         if fields.get(place) not in (None, "", "default"):
             raise BadRequest(f'Cannot unmarshal data: key {key} has a "{place}"; there is only one {place}, "default"')
     try:
-        return Entry(key, flags, decode_base64(value))
+        return Write(key, flags, decode_base64(value))
     except ValueError as error:
         raise BadRequest(f"Error base 64 decoding value for key {key}: {error}") from None
 
 
-def _batches(entries: Sequence[Entry]) -> Iterator[Batch]:
-    """As many entries at a time as a transaction takes. One that is too large for any is alone."""
-    batch: list[Entry] = []
-    operations: list[bytes] = []
-    size = 2
-    for entry in entries:
-        operation = _operation(entry)
-        if operations and (len(operations) == OPERATIONS_MAX or size + len(operation) > BODY_SIZE_MAX):
-            yield Batch(batch, b"[%b]" % b",".join(operations))
-            batch, operations, size = [], [], 2
-        batch.append(entry)
-        operations.append(operation)
-        size += len(operation) + 1
-    if batch:
-        yield Batch(batch, b"[%b]" % b",".join(operations))
-
-
-def _operation(entry: Entry) -> bytes:
-    value = b64encode(entry.value).decode()
-    return json.dumps({"KV": {"Verb": "set", "Key": entry.key, "Flags": entry.flags, "Value": value}}, ensure_ascii=False).encode()
-
-
 def _write(api: Api, batch: Batch) -> None:
-    first = batch.entries[0]
+    first = batch.writes[0]
     doing = f"Error! Failed writing data for key {first.key}"
     if len(batch.body) > BODY_SIZE_MAX:
         KeyStore(api).put(first.key, first.value, {"flags": str(first.flags)}, doing)
@@ -142,4 +106,4 @@ def _write(api: Api, batch: Batch) -> None:
     answer = api.ask("PUT", "/v1/txn", doing, body=batch.body, accepted=(OK, CONFLICT))
     if answer.status == CONFLICT:
         error = json.loads(answer.body)["Errors"][0]
-        raise Conflict(f"Error! Failed writing data for key {batch.entries[error['OpIndex']].key}: {error['What']}")
+        raise Conflict(f"Error! Failed writing data for key {batch.writes[error['OpIndex']].key}: {error['What']}")

@@ -1,0 +1,43 @@
+"""``rostra kv rollback``: gives keys the values of an earlier moment."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import Api
+from rostra.cli.key_history import key_of, moment, print_differences, talk
+from rostra.cli.output import can_ask, complain, is_agreed, print_line, tracked
+from rostra.client import history
+from rostra.errors import Conflict
+
+
+def run(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "kv rollback",
+        """
+        Gives a key the value and the flags that it had at an earlier moment, or deletes it if it did not exist then. Shows what will
+        change, and asks. Stops at a key that is locked, or that changes meanwhile.
+        """,
+        arguments="KEY_OR_PREFIX",
+    )
+    add_http_flags(parser)
+    parser.value("datacenter", "The datacenter to ask; the agent's own by default.", metavar="name")
+    parser.value("to", "The index or time to go back to, like 1234, 14:02 or 2026-12-18T14:02:07Z. Required.", metavar="moment")
+    parser.switch("recurse", "Restore all keys that begin with the prefix.")
+    parser.switch("yes", "Do not ask. Without this flag and without a terminal, nothing is changed.")
+    options = parser.parse(arguments)
+    to, api = moment("to", options.to), Api(options)
+    rollback, steps, risks = talk(api, history.plan(key_of(api, options), options.recurse, to))
+    print_differences(rollback.differences)
+    for risk in risks:
+        complain(f"Warning: {risk}.")
+    if not steps:
+        print_line(f"Nothing differs from {options.to}.")
+        return
+    keys = "1 key" if len(rollback.differences) == 1 else f"{len(rollback.differences)} keys"
+    if not options.yes and not (can_ask() and is_agreed(f"Roll back {keys}?")):
+        raise Conflict("Nothing was changed" + ("" if can_ask() else ": without a terminal, a rollback needs -yes"))
+    print_line(f"To undo this, run the same command with -to {rollback.undo_to}")  # first, because it may stop halfway
+    talk(api, history.apply(tracked(steps, "Restoring")))
+    print_line(f"Success! Rolled back {keys}")

@@ -1,0 +1,132 @@
+"""The history of keys and its rollback, for the client and the commands (docs/guides/use/history.md).
+
+Nothing is sent here. A ``Dialogue`` yields requests and gets their answers, so that a caller with or without an event loop can run it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Generator, Iterable, Mapping
+from datetime import UTC
+from typing import Any, Final, TypeAlias, TypeVar
+
+from rostra.client.arguments import Moment
+from rostra.client.errors import BadSetting, Conflict, Refused
+from rostra.client.settings import quote
+from rostra.client.transactions import BODY_SIZE_MAX, Batch, Write, batches
+from rostra.client.values import Difference, Entry, Rollback
+
+OPERATIONS_MAX: Final = 128
+FILTERED: Final = "x-consul-results-filtered-by-acls"
+NOT_UTF8: Final = "\ufffd"
+"""JSON has this for each such byte of a name. To write that name would create another key."""
+STALE: Final = "index is stale"
+ACCEPTED: Final = (200, 404, 409, 501)
+"""The statuses that a dialogue must get. For any other, its caller raises an error."""
+
+Result = TypeVar("Result")
+Dialogue: TypeAlias = Generator[tuple[str, str, Mapping[str, str], bytes], Any, Result]
+"""Yields method, path, query and body. Gets an answer with ``status``, ``headers`` and ``body``."""
+
+
+def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
+    """The answer of a route for history."""
+    answer = yield method, path, query, b""
+    if answer.status == 409:
+        raise Conflict(answer.body.decode(errors="replace").strip(), answer.status)
+    if answer.status != 200:
+        raise Refused("the history of keys needs rostra 0.4 or later, on the agent and on all servers", answer.status)
+    return answer
+
+
+def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
+    """All pages as one answer of the API, and their headers."""
+    path, asked = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
+    pages: list[dict[str, Any]] = []
+    headers: dict[str, str] = {}
+    while not pages or pages[-1]["Next"]:
+        answer = yield from ask("GET", path, {**asked, "page": pages[-1]["Next"]} if pages else asked)
+        pages.append(json.loads(answer.body))
+        headers = {**answer.headers, **headers}
+        if not pages[-1]["Enabled"]:
+            raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)
+    shortest = max(pages, key=lambda page: page["CompleteFrom"])
+    return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, headers
+
+
+def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
+    """The keys at that moment, or now, and the headers of the answer."""
+    if at is not None:
+        # The log has nanoseconds. With the last one of the microsecond, the time of a version finds that version.
+        text = str(at) if isinstance(at, int) else f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}999Z"
+        past, headers = yield from versions(key, recurse, {"at": text})
+        return [Entry.from_json({**each, "ModifyIndex": each["Index"]}) for each in past["Versions"]], headers
+    answer = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
+    found = map(Entry.from_json, [] if answer.status == 404 else json.loads(answer.body))
+    # If a//b has no keys, the agent answers with those of a/b. A rollback would delete them.
+    return [entry for entry in found if entry.key.startswith(key)], answer.headers
+
+
+def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) -> Dialogue[tuple[Difference, ...]]:
+    """Without ``since``, the change at the index ``until``, or the last one."""
+    if since is None and until is None:
+        known, _ = yield from versions(key, recurse, {"no-values": ""})
+        until = max((each["Index"] for each in known["Versions"] if each["Time"] and not each["Restored"]), default=None)
+        if until is None:
+            raise Conflict(f'no change of "{key}" is known since index {known["CompleteFrom"]}', 409)
+    if since is None:
+        if not isinstance(until, int):
+            raise BadSetting("a difference that ends at a time needs a beginning too")
+        since = max(until - 1, 0)
+    before, _ = yield from entries(key, recurse, since)
+    after, _ = yield from entries(key, recurse, until)
+    return _differences(before, after)
+
+
+def _differences(before: Iterable[Entry], after: Iterable[Entry]) -> tuple[Difference, ...]:
+    old, new = ({entry.key: entry for entry in found} for found in (before, after))
+    pairs = (Difference(key, old.get(key), new.get(key)) for key in sorted(old | new))
+    return tuple(each for each in pairs if _content(each.before) != _content(each.after))
+
+
+def _content(entry: Entry | None) -> tuple[bytes, int] | None:
+    return (entry.value, entry.flags) if entry else None
+
+
+def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
+    """What a rollback would do, its transactions, and why it may be partial. Raises ``Conflict`` if one of the keys is locked."""
+    present, first = yield from entries(key, recurse, None)
+    past, second = yield from entries(key, recurse, to)
+    differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
+    steps = list(batches(map(_write, differences), OPERATIONS_MAX))
+    risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
+    if "true" in (first.get(FILTERED), second.get(FILTERED)):
+        risks.append("keys that the token may not read stay as they are")
+    if any(NOT_UTF8 in entry.key for entry in present + past):
+        risks.append("keys whose names are not UTF-8 stay as they are")
+    return Rollback(differences, int(second["x-consul-index"])), steps, risks
+
+
+def _write(change: Difference) -> Write:
+    if change.before and change.before.session:
+        raise Conflict(f'"{change.key}" is locked by the session {change.before.session}; nothing was changed', 409)
+    cas = change.before.index if change.before else 0
+    if change.after is None:
+        return Write(change.key, 0, b"", "delete-cas", cas)
+    return Write(change.key, change.after.flags, change.after.value, "cas", cas)
+
+
+def apply(steps: Iterable[Batch]) -> Dialogue[None]:
+    """Writes the batches. Raises ``Conflict`` at the first one that fails, of which nothing is written."""
+    done = 0
+    for writes, body in steps:
+        if len(body) > BODY_SIZE_MAX:
+            (write,) = writes
+            answer = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value
+            errors: Any = None if json.loads(answer.body) is True else [{"OpIndex": 0, "What": STALE}]
+        else:
+            errors = json.loads((yield "PUT", "/v1/txn", {}, body).body)["Errors"]
+        if errors:
+            reason = "it has changed meanwhile" if errors[0]["What"].endswith(STALE) else errors[0]["What"]
+            raise Conflict(f'stopped at "{writes[errors[0]["OpIndex"]].key}": {reason}; keys restored before that: {done}', 409)
+        done += len(writes)

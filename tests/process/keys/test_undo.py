@@ -1,0 +1,322 @@
+"""The commands and the Python client for the history of keys, against a real agent with access control."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from rostra.cli.main import main
+from rostra.client import BadSetting, Client, Conflict, sync
+
+from ..deploy.previous import NoHistory, last_version, prepared_version
+from ..harness.deployment import Deployment, dev_agent
+
+pytestmark = pytest.mark.process
+
+ROOT = "root-token"
+CLOSED = f'-hcl=acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{ROOT}", agent = "{ROOT}" }} }}'
+
+
+class Outcome(NamedTuple):
+    code: int
+    out: str
+    err: str
+
+
+Kv = Callable[..., Outcome]
+
+
+@pytest.fixture(scope="module")
+def closed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    deployment = dev_agent(tmp_path_factory.mktemp("undo"), CLOSED, token=ROOT)
+    try:
+        deployment.start()
+        yield deployment
+    finally:
+        deployment.stop()
+
+
+@pytest.fixture
+def kv(closed: Deployment, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> Kv:
+    """Runs ``rostra kv …`` in this process."""
+    monkeypatch.setenv("CONSUL_HTTP_ADDR", closed.http_address)
+    monkeypatch.setenv("CONSUL_HTTP_TOKEN", ROOT)
+
+    def run(*words: str) -> Outcome:
+        capsys.readouterr()
+        return Outcome(main(["kv", *words]), *capsys.readouterr())
+
+    return run
+
+
+@pytest.fixture
+def keys(closed: Deployment, kv: Kv) -> Iterator[sync.Keys]:
+    """There are no keys yet, and those with ``c/`` have a history."""
+    assert kv("history", "enable", "c/") == (0, "Success! Enabled the history of prefix: c/\n", "")
+    with sync.Client(closed.http_address, token=ROOT) as client:
+        yield client.keys
+    assert kv("history", "disable", "c/").code == kv("delete", "-recurse").code == 0
+
+
+def now(closed: Deployment) -> str:
+    return closed.api.get("/v1/kv-history/c/").headers["X-Consul-Index"]
+
+
+def state(keys: sync.Keys) -> dict[str, tuple[bytes, int]]:
+    return {entry.key: (entry.value, entry.flags) for entry in keys.list("")}
+
+
+def fill(kv: Kv, count: int) -> None:
+    assert kv("import", json.dumps([{"key": f"c/{number:04}", "value": "eA=="} for number in range(count)])).code == 0
+
+
+def on_terminal(*words: str, answer: str = "", meanwhile: Callable[[], object] = lambda: None) -> tuple[int, str]:
+    """Runs ``rostra kv …`` on a terminal. At its question, calls ``meanwhile`` and types the answer."""
+    terminal, theirs = pty.openpty()
+    command, environment = [sys.executable, "-m", "rostra.cli", "kv", *words], {**os.environ, "TERM": "xterm"}
+    with subprocess.Popen(command, stdin=theirs, stdout=theirs, stderr=theirs, env=environment) as process:
+        os.close(theirs)
+        shown = b""
+        with suppress(OSError):  # the other side is closed
+            while True:
+                shown += os.read(terminal, 65536)
+                if shown.endswith(b"[y/N] "):
+                    meanwhile()
+                    os.write(terminal, f"{answer}\n".encode())
+    os.close(terminal)
+    return process.returncode, shown.decode().replace("\r\n", "\n")
+
+
+def test_the_versions_show_author_size_flags_and_deletions(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    keys.put("c/a", "one", flags=7)
+    keys.delete("c/a")
+    keys.put("c/b", "")
+    accessor = closed.api.get("/v1/acl/token/self").json()["AccessorID"]
+    header, *rows = (line.split() for line in kv("history", "-recurse", "c/").out.splitlines())
+    assert header == ["Index", "Time", "Author", "Size", "Flags", "Key"]
+    assert [row[2:] for row in rows] == [[accessor, "deleted", "0", "c/a"], [accessor, "3", "7", "c/a"], [accessor, "0", "0", "c/b"]]
+    assert kv("get", "-at", rows[1][0], "c/a").out == "one\n"
+    assert kv("get", "-at", rows[1][0], "-recurse", "-base64", "c/").out == "c/a:b25l\n"
+    assert kv("get", "-at", rows[0][0], "c/a") == (1, "", f"Error! No key existed at {rows[0][0]}: c/a\n")
+    assert [each["Value"] for each in json.loads(kv("history", "-format=json", "c/a").out)["Versions"]] == [None, "b25l"]
+    assert [version.value for version in keys.history("c/", recurse=True).versions] == [None, b"one", b""]
+
+
+def test_a_key_may_have_the_name_of_a_subcommand(kv: Kv, keys: sync.Keys) -> None:
+    assert kv("history", "enable", "-keep=3", "list").code == 0
+    keys.put("list", "x")
+    assert kv("history", "--", "list").out.split()[-3:] == ["1", "0", "list"]
+    assert [line.split()[:2] for line in kv("history", "list").out.splitlines()[1:]] == [["c/", "20"], ["list", "3"]]
+    for word in ("enable", "disable", "purge"):
+        assert kv("history", word) == (1, "", "Error! Missing argument. If this word is the name of a key, put -- before it\n")
+    assert kv("history", "disable", "list").code == 0
+
+
+def test_a_difference_is_the_last_change_or_that_between_two_moments(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    assert "no change of" in kv("diff", "c/a").err
+    keys.put("c/a", "x\n1")
+    first = now(closed)
+    keys.put("c/a", "x\n2")
+    second = now(closed)
+    keys.put("c/a", "x\n2", flags=5)
+    keys.put("c/b", b"\xff")
+    assert kv("diff", "c/a").out == "c/a: 3 bytes → 3 bytes with flags 5\n"
+    assert kv("diff", "-recurse", "c/").out == "c/b: no key → 1 byte\n  (binary)\n"
+    lines = "@@ -1,2 +1,2 @@\n x\n-1\n+2\n"
+    assert kv("diff", "-to", second, "c/a").out == f"c/a: 3 bytes → 3 bytes\n{lines}"
+    assert kv("diff", "-from", first, "-to", second, "-recurse", "c/").out == f"c/a: 3 bytes → 3 bytes\n{lines}"
+    assert kv("diff", "-from", first, "c/a").out == f"c/a: 3 bytes → 3 bytes with flags 5\n{lines}"
+
+
+def test_a_long_text_is_compared_unless_most_of_it_differs(kv: Kv, keys: sync.Keys) -> None:
+    lines = [str(number) for number in range(40_000)]
+    keys.put("c/a", "\n".join(lines))
+    keys.put("c/a", "\n".join(lines).replace("\n777\n", "\nx\n"))
+    assert "\n-777\n+x\n" in kv("diff", "c/a").out
+    keys.put("c/a", "\n".join(f"{line}\n-" for line in lines[::2]))
+    assert kv("diff", "c/a").out.splitlines()[1:] == ["  (too many lines differ to show them)"]
+
+
+def test_a_rollback_restores_values_and_flags_and_can_be_undone(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    for name, value in {"changed": b"\0\xff", "deleted": b"", "flags": b"f", "same": b"s", "grün ?#%": b"g"}.items():
+        keys.put(f"c/{name}", value, flags=2**64 - 1)
+    good, index, same = state(keys), now(closed), keys.get("c/same")
+    keys.put("c/changed", "bad")
+    keys.delete("c/deleted")
+    keys.put("c/flags", "f")
+    keys.put("c/grün ?#%", "bad")
+    keys.put("c/new", "n")
+    bad = state(keys)
+    shown = kv("rollback", "-recurse", "-to", index, "c/")
+    assert (shown.code, shown.err, state(keys)) == (1, "Nothing was changed: without a terminal, a rollback needs -yes\n", bad)
+    done = kv("rollback", "-recurse", "-to", index, "-yes", "c/")
+    assert (done.code, done.err, state(keys), keys.get("c/same")) == (0, "", good, same)
+    assert done.out.startswith(shown.out)
+    assert len({entry.index for entry in keys.list("c/") if entry != same}) == 1, "one transaction"
+    assert kv("rollback", "-recurse", "-to", index, "c/") == (0, f"Nothing differs from {index}.\n", "")
+    assert kv("rollback", "-recurse", "-to", re.findall(r"with -to (\d+)", done.out)[0], "-yes", "c/").code == 0
+    assert state(keys) == bad
+
+
+def test_a_dropped_version_never_looks_like_a_missing_key(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    keys.put("c/a", "secret")
+    index = now(closed)
+    keys.put("c/a", "new")
+    keys.put("other", "x")
+    assert kv("history", "purge", "c/a").code == 0
+    complete_from = keys.history("c/a").complete_from
+    assert complete_from > int(index)
+    for command in (["get", "-at"], ["diff", "-from"], ["rollback", "-yes", "-to"]):
+        for what, reason in ((["c/a"], str(complete_from)), (["-recurse", "c/"], str(complete_from)), (["other"], "history")):
+            refused = kv(*command, index, *what)
+            assert (refused.code, refused.out, reason in refused.err) == (1, "", True), refused.err
+    assert "no prefix with a history" in kv("history", "other").err
+    with pytest.raises(Conflict):
+        keys.get("c/a", at=int(index))
+    assert state(keys) == {"c/a": (b"new", 0), "other": (b"x", 0)}
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["get", "-at=", "c/a"], '-at "" is no index and no time'),
+        (["get", "-at=5", "-keys", "c/"], "-at cannot be used with -keys"),
+        (["get", f"-at={2**40}", "c/a"], "400"),
+        (["rollback", "-yes", "-recurse", "c/"], '-to "" is no index and no time'),
+        (["rollback", "-yes", "-to=5"], "Missing KEY"),
+        (["diff", "-to=14:02", "c/a"], "needs a beginning"),
+        (["history", "enable", "-keep=0", "d/"], "keep"),
+    ],
+)
+def test_a_mistake_is_named(kv: Kv, keys: sync.Keys, words: list[str], error: str) -> None:
+    refused = kv(*words)
+    assert (refused.code, refused.out, error in refused.err) == (1, "", True), refused.err
+
+
+def test_a_locked_key_stops_a_rollback_before_any_write(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    index, session = now(closed), closed.api.put("/v1/session/create", {"LockDelay": "0s"}).json()["ID"]
+    keys.put("c/a", "x")
+    assert kv("put", "-acquire", f"-session={session}", "c/z", "x").code == 0
+    refused = kv("rollback", "-recurse", "-yes", "-to", index, "c/")
+    assert refused == (1, "", f'Error! "c/z" is locked by the session {session}; nothing was changed\n')
+    assert list(state(keys)) == ["c/a", "c/z"]
+    closed.api.put(f"/v1/session/destroy/{session}")
+    assert kv("rollback", "-recurse", "-yes", "-to", index, "c/").code == 0, "the end of the lock has changed the index for cas"
+
+
+def test_on_a_terminal_it_asks_and_obeys_no_control_character(closed: Deployment, keys: sync.Keys) -> None:
+    index = now(closed)
+    keys.put("c/\x1b[2J\n", "\x1b[2J\r")
+    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", answer="n")
+    assert shown == "c/\\x1b[2J\\n: 5 bytes → no key\n@@ -1 +0,0 @@\n-\\x1b[2J\\r\nRoll back 1 key? [y/N] n\nNothing was changed\n"
+    assert (code, len(state(keys))) == (1, 1)
+    for words in (["history"], ["get", "-at", now(closed)]):
+        assert on_terminal(*words, "-recurse", "c/")[1].count("\\x1b[2J\\n") == 1
+    assert (on_terminal("history", "disable", "c/", answer="n")[0], len(keys.history("c/", recurse=True).versions)) == (1, 1)
+
+
+def test_a_long_rollback_warns_first_and_stops_at_a_key_that_changed_meanwhile(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    fill(kv, 1100)  # more than a page
+    good, index = state(keys), now(closed)
+    keys.delete_all("c/")
+    code, shown = on_terminal("rollback", "-recurse", "-to", index, "c/", answer="y", meanwhile=lambda: keys.put("c/0300", "theirs"))
+    assert "Warning: the rollback is not atomic: it takes 9 transactions.\nRoll back 1100 keys? [y/N]" in shown
+    assert "Restoring" in shown
+    assert shown.endswith('Error! stopped at "c/0300": it has changed meanwhile; keys restored before that: 256\n')
+    assert (code, len(state(keys)), state(keys)["c/0300"]) == (1, 257, (b"theirs", 0))
+    with pytest.raises(Conflict, match="not atomic"):
+        keys.rollback("c/", int(index), recurse=True)
+    assert len(keys.rollback("c/", int(index), recurse=True, partial=True).differences) == 1100 - 256
+    assert state(keys) == good
+
+
+def test_a_value_too_large_for_a_transaction_is_written_with_cas_too(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    large = b"\xff" * 512 * 1024
+    keys.put("c/a", large, flags=3)
+    index = now(closed)
+    keys.put("c/a", "bad")
+    code, shown = on_terminal("rollback", "-to", index, "c/a", answer="y", meanwhile=lambda: keys.put("c/a", "theirs"))
+    assert (code, "it has changed meanwhile" in shown, state(keys)) == (1, True, {"c/a": (b"theirs", 0)})
+    assert kv("rollback", "-yes", "-to", index, "c/a").code == 0
+    assert state(keys) == {"c/a": (large, 3)}
+
+
+def test_odd_names_never_make_a_rollback_write_other_keys(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    assert closed.api.put("/v1/kv/c/%FF", 1).json() is True
+    index = now(closed)
+    closed.api.put("/v1/kv/c/%FF", 2)
+    keys.put("c/d/a", "x")
+    before = state(keys)
+    assert kv("rollback", "-yes", "-to", index, "c//d/a").out == kv("rollback", "-yes", "-recurse", "-to", index, "c//d/").out
+    assert state(keys) == before
+    done = kv("rollback", "-yes", "-recurse", "-to", index, "c/")
+    assert (done.err, state(keys)) == ("Warning: keys whose names are not UTF-8 stay as they are.\n", {"c/\ufffd": (b"2", 0)})
+
+
+def test_a_token_that_may_not_read_all_keys_is_told_so(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    rules = 'key_prefix "c/" { policy = "write" } key "c/hidden" { policy = "deny" } key "c/fixed" { policy = "read" }'
+    assert closed.api.put("/v1/acl/policy", {"Name": "team", "Rules": rules}).is_success
+    token = closed.api.put("/v1/acl/token", {"Policies": [{"Name": "team"}]}).json()["SecretID"]
+    keys.put("c/hidden", "secret")
+    index = now(closed)
+    keys.delete("c/hidden")
+    keys.put("c/a", "x")
+    listed = kv("history", f"-token={token}", "-recurse", "c/")
+    assert ("hidden" in listed.out, "may not read are left out" in listed.err) == (False, True)
+    assert "Permission denied" in kv("get", f"-token={token}", "-at", index, "c/hidden").err
+    with sync.Client(closed.http_address, token=token) as client, pytest.raises(Conflict, match="may not read"):
+        client.keys.rollback("c/", int(index), recurse=True)
+    done = kv("rollback", f"-token={token}", "-yes", "-recurse", "-to", index, "c/")
+    assert (done.code, "Warning: keys that the token may not read stay as they are." in done.err, state(keys)) == (0, True, {})
+    keys.put("c/a", "x")
+    keys.put("c/fixed", "x")
+    refused = kv("rollback", f"-token={token}", "-yes", "-recurse", "-to", index, "c/")
+    assert (refused.code, "Permission denied" in refused.err, len(state(keys))) == (1, True, 2)
+
+
+async def test_the_async_client_takes_indexes_and_times(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    async with Client(closed.http_address, token=ROOT) as client:
+        await client.keys.put("c/a", "good", flags=1)
+        await client.keys.put("c/a", "bad")
+        bad, good = (await client.keys.history("c/a")).versions
+        for at in (good.index, good.time, good.time.astimezone().replace(tzinfo=None)):
+            entry = await client.keys.get("c/a", at=at)
+            assert (entry.value, entry.flags) == (b"good", 1)
+        assert await client.keys.get("c/a", at=good.index - 1) is None
+        assert kv("get", "-at", datetime.now(UTC).isoformat(), "c/a").out == "bad\n"
+        (change,) = await client.keys.diff("c/a")
+        assert (change.key, change.before.value, change.after.value) == ("c/a", b"good", bad.value)
+        done = await client.keys.rollback("c/a", to=good.index)
+        assert state(keys) == {"c/a": (b"good", 1)}
+        await client.keys.rollback("c/a", to=done.undo_to)
+        assert state(keys) == {"c/a": (b"bad", 0)}
+        with pytest.raises(BadSetting, match=r"^to: "):
+            await client.keys.rollback("c/a", to=None)
+
+
+def test_an_agent_of_the_released_version_is_not_taken_for_an_empty_history(kv: Kv, tmp_path: Path) -> None:
+    old = dev_agent(tmp_path)
+    try:
+        old.program = prepared_version(last_version())
+    except NoHistory as reason:
+        pytest.skip(str(reason))
+    try:
+        old.start()
+        old.api.put("/v1/kv/c/a", 1)
+        for words in ("history c/a", "history enable c/", "history list", "diff c/a", "get -at 5 c/a", "rollback -yes -to 5 c/a"):
+            refused = kv(*words.split(), f"-http-addr={old.http_address}")
+            assert refused == (1, "", "Error! the history of keys needs rostra 0.4 or later, on the agent and on all servers\n")
+        assert old.api.get("/v1/kv/c/a?raw").text == "1"
+    finally:
+        old.stop()
