@@ -40,18 +40,16 @@ def ask(method: str, path: str, query: Mapping[str, str]) -> Dialogue[Any]:
 
 
 def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tuple[dict[str, Any], Mapping[str, str]]]:
-    """All pages as one answer of the API, and their headers."""
+    """All pages as one answer of the API, and the headers of the last."""
     path, asked = f"/v1/kv-history/{quote(key)}", {**query, **({"recurse": ""} if recurse else {})}
     pages: list[dict[str, Any]] = []
-    headers: dict[str, str] = {}
     while not pages or pages[-1]["Next"]:
         answer = yield from ask("GET", path, {**asked, "page": pages[-1]["Next"]} if pages else asked)
         pages.append(json.loads(answer.body))
-        headers = {**answer.headers, **headers}
         if not pages[-1]["Enabled"]:
             raise Conflict(f'no prefix with a history covers "{key}"; rostra kv history list shows the prefixes', 409)
     shortest = max(pages, key=lambda page: page["CompleteFrom"])
-    return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, headers
+    return {**shortest, "Next": "", "Versions": [each for page in pages for each in page["Versions"]]}, answer.headers
 
 
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
@@ -95,16 +93,16 @@ def _content(entry: Entry | None) -> tuple[bytes, int] | None:
 
 def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
     """What a rollback would do, its transactions, and why it may be partial. Raises ``Conflict`` if one of the keys is locked."""
-    present, first = yield from entries(key, recurse, None)
-    past, second = yield from entries(key, recurse, to)
+    present, _ = yield from entries(key, recurse, None)
+    past, headers = yield from entries(key, recurse, to)
     differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
     steps = list(batches(map(_write, differences), OPERATIONS_MAX))
     risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
-    if "true" in (first.get(FILTERED), second.get(FILTERED)):
+    if headers.get(FILTERED) == "true":
         risks.append("keys that the token may not read stay as they are")
     if any(NOT_UTF8 in entry.key for entry in present + past):
         risks.append("keys whose names are not UTF-8 stay as they are")
-    return Rollback(differences, int(second["x-consul-index"])), steps, risks
+    return Rollback(differences, int(headers["x-consul-index"])), steps, risks
 
 
 def _write(change: Difference) -> Write:
