@@ -10,12 +10,13 @@ from urllib.parse import unquote_to_bytes
 from rostra.common.access.levels import Resource
 from rostra.common.model.authors import AuthorKind
 from rostra.common.model.key_history import DEFAULT_KEEP, MAX_KEEP, MAX_VERSIONS
+from rostra.common.model.keys import rule_prefix
 from rostra.errors import BadRequest, Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time, parse_time
 from rostra.gateway.api.base.rights import OPERATOR_READ, OPERATOR_WRITE, READ, WRITE, On, Right
 from rostra.gateway.api.base.route import ANSWERS_JSON, DEFAULT_PLACE, OLD_SERVERS, Rated, Route
 from rostra.gateway.api.base.subject import Subject
-from rostra.gateway.http.answer import Answer, HttpError
+from rostra.gateway.http.answer import FILTERED, Answer, HttpError
 from rostra.gateway.http.request import MAX_INDEX, Request
 from rostra.v1 import keys_pb2
 
@@ -78,7 +79,8 @@ class HistoryEndpoints(Subject):
         page = await _answer(self._backends.keys.of(self._other(request)).versions(asked, self._options(request).consistency))
         versions = [_version(each, asked.without_values) for each in page.versions]
         body = {**_prefix(page.prefix, page), "Enabled": page.HasField("prefix"), "Next": page.next, "Versions": versions}
-        return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index)])
+        hides = asked.with_prefix and not request.rights.caller.allows_all(Resource.KEY, READ, rule_prefix(asked.key))
+        return self._json(request, body, [(b"X-Consul-Index", b"%d" % page.meta.index), *([FILTERED] if hides else [])])
 
     async def prefixes(self, request: Request) -> Answer:
         found = await _answer(self._backends.keys.of(self._other(request)).history_prefixes(self._options(request).consistency))
