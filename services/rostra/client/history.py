@@ -6,7 +6,7 @@ Nothing is sent here. A ``Dialogue`` yields requests and gets their answers, so 
 from __future__ import annotations
 
 import json
-from collections.abc import Generator, Iterable, Mapping
+from collections.abc import Generator, Iterable, Mapping, Sequence
 from datetime import UTC
 from typing import Any, Final, TypeAlias, TypeVar
 
@@ -114,17 +114,16 @@ def _write(change: Difference) -> Write:
     return Write(change.key, change.after.flags, change.after.value, "cas", cas)
 
 
-def apply(steps: Iterable[Batch]) -> Dialogue[None]:
-    """Writes the batches. Raises ``Conflict`` at the first one that fails, of which nothing is written."""
-    done = 0
-    for writes, body in steps:
-        if len(body) > BODY_SIZE_MAX:
-            (write,) = writes
-            answer = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value
-            errors: Any = None if json.loads(answer.body) is True else [{"OpIndex": 0, "What": STALE}]
-        else:
-            errors = json.loads((yield "PUT", "/v1/txn", {}, body).body)["Errors"]
-        if errors:
-            reason = "it has changed meanwhile" if errors[0]["What"].endswith(STALE) else errors[0]["What"]
-            raise Conflict(f'stopped at "{writes[errors[0]["OpIndex"]].key}": {reason}; keys restored before that: {done}', 409)
-        done += len(writes)
+def apply(steps: Sequence[Batch], number: int) -> Dialogue[None]:
+    """Writes all keys of the step with this number, or none and raises ``Conflict``."""
+    writes, body = steps[number]
+    if len(body) > BODY_SIZE_MAX:
+        (write,) = writes
+        answer = yield "PUT", f"/v1/kv/{quote(write.key)}", {"cas": str(write.cas), "flags": str(write.flags)}, write.value
+        errors: Any = None if json.loads(answer.body) is True else [{"OpIndex": 0, "What": STALE}]
+    else:
+        errors = json.loads((yield "PUT", "/v1/txn", {}, body).body)["Errors"]
+    if errors:
+        reason = "it has changed meanwhile" if errors[0]["What"].endswith(STALE) else errors[0]["What"]
+        done = sum(len(step.writes) for step in steps[:number])
+        raise Conflict(f'stopped at "{writes[errors[0]["OpIndex"]].key}": {reason}; keys restored before that: {done}', 409)

@@ -93,7 +93,8 @@ class Keys:
         rollback, steps, risks = await self._run(history.plan(key, recurse, to), timeout)
         if risks and not partial:
             raise Conflict(f"{'; '.join(risks)}. Nothing was changed; partial=True allows it", 409)
-        await self._run(history.apply(steps), timeout)
+        for number in range(len(steps)):
+            await self._run(history.apply(steps, number), timeout)
         return rollback
 
     @checked

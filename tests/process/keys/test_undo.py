@@ -25,7 +25,8 @@ from ..harness.deployment import Deployment, dev_agent
 pytestmark = pytest.mark.process
 
 ROOT = "root-token"
-CLOSED = f'-hcl=acl {{ enabled = true, default_policy = "deny", tokens {{ initial_management = "{ROOT}", agent = "{ROOT}" }} }}'
+TOKENS = f'initial_management = "{ROOT}" agent = "{ROOT}" dns = "{ROOT}"'
+CLOSED = f'-hcl=acl {{ enabled = true default_policy = "deny" tokens {{ {TOKENS} }} }}'
 
 
 class Outcome(NamedTuple):

@@ -39,5 +39,6 @@ def run(arguments: Sequence[str]) -> None:
     if not options.yes and not (can_ask() and is_agreed(f"Roll back {keys}?")):
         raise Conflict("Nothing was changed" + ("" if can_ask() else ": without a terminal, a rollback needs -yes"))
     print_line(f"To undo this, run the same command with -to {rollback.undo_to}")  # first, because it may stop halfway
-    talk(api, history.apply(tracked(steps, "Restoring")))
+    for number in tracked(range(len(steps)), "Restoring"):
+        talk(api, history.apply(steps, number))
     print_line(f"Success! Rolled back {keys}")
