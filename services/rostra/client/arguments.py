@@ -73,7 +73,9 @@ def _whole_number(name: str, value: Any) -> int:
 
 
 def _moment(name: str, value: Any) -> Moment:
-    return value if isinstance(value, datetime) else _whole_number(name, value)
+    with suppress(BadSetting):
+        return value if isinstance(value, datetime) else _whole_number(name, value)
+    raise _wrong(name, "an index or a datetime", value)
 
 
 def _truth(name: str, value: Any) -> bool:

@@ -19,7 +19,7 @@ from rostra.client.httpx import AsyncTransport, Transport
 from .small_agent import SmallAgent, answer
 from .test_watching import instance
 
-RIGHT = {"Service": Service("a"), "Instance": Instance.from_json(instance("a")), "Status": "passing", "bool": True}
+RIGHT = {"Service": Service("a"), "Instance": Instance.from_json(instance("a")), "Status": "passing", "bool": True, "Moment": 1}
 
 
 async def test_every_public_argument_is_checked(client: Client) -> None:
