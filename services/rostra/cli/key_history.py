@@ -53,7 +53,7 @@ def key_of(api: Api, options: Namespace) -> str:
 def moment(flag: str, text: str) -> Moment:
     try:
         return int(text) if text.isdecimal() else datetime.fromtimestamp(time_ms(text) / 1000, UTC)
-    except BadRequest:
+    except (BadRequest, ValueError):
         raise BadRequest(f'Error! -{flag} "{text}" is no index and no time, like 14:02 or 2026-12-18T14:02:07', field=flag) from None
 
 

@@ -192,6 +192,7 @@ def test_a_dropped_version_never_looks_like_a_missing_key(closed: Deployment, kv
     ("words", "error"),
     [
         (["get", "-at=", "c/a"], '-at "" is no index and no time'),
+        (["get", "-at=9999-12-31T23:59:59-10:00", "c/a"], "is no index and no time"),
         (["get", "-at=5", "-keys", "c/"], "-at cannot be used with -keys"),
         (["get", f"-at={2**40}", "c/a"], "400"),
         (["rollback", "-yes", "-recurse", "c/"], '-to "" is no index and no time'),

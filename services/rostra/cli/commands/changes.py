@@ -188,6 +188,6 @@ def time_ms(text: str) -> int:
         if "-" in text:
             return round(datetime.fromisoformat(text).astimezone().timestamp() * 1000)
         begin = datetime.combine(now.date(), clock_time.fromisoformat(text)).astimezone()
-    except ValueError:
+    except (ValueError, OverflowError):
         raise BadRequest(f'rostra changes: -since "{text}" is no time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
     return round((begin if begin <= now else begin - timedelta(days=1)).timestamp() * 1000)
