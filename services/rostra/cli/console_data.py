@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
+from datetime import time as clock_time
 from typing import Any, Final
 
 from rostra.cli.http_api import Api, Refused
-from rostra.errors import Unavailable
+from rostra.errors import BadRequest, Unavailable
 
 Row = Mapping[str, Any]
 
@@ -54,6 +56,18 @@ def clock(time_ms: int) -> str:
     """The local time; with the date if that is not today."""
     then, today = time.localtime(time_ms / 1000), time.localtime()
     return time.strftime("%H:%M:%S" if then[:3] == today[:3] else "%Y-%m-%d %H:%M:%S", then)
+
+
+def time_ms(text: str) -> int:
+    """The time that a flag names, in milliseconds since 1970. A time of day is the last one that has passed."""
+    now = datetime.now().astimezone()
+    try:
+        if "-" in text:
+            return round(datetime.fromisoformat(text).astimezone().timestamp() * 1000)
+        begin = datetime.combine(now.date(), clock_time.fromisoformat(text)).astimezone()
+    except (ValueError, OverflowError):
+        raise BadRequest(f'rostra changes: -since "{text}" is no time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
+    return round((begin if begin <= now else begin - timedelta(days=1)).timestamp() * 1000)
 
 
 def duration(duration_ms: int) -> str:

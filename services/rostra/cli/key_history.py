@@ -11,7 +11,7 @@ from difflib import unified_diff
 from itertools import islice, pairwise
 from typing import Final, cast
 
-from rostra.cli.commands.changes import time_ms
+from rostra.cli.console_data import time_ms
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import FILTERED_HEADER, Api
 from rostra.cli.key_store import KeyStore, key_argument

@@ -7,12 +7,10 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime, timedelta
-from datetime import time as clock_time
 from typing import Any, Final, NoReturn
 
 from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
-from rostra.cli.console_data import Row, answers, clock, first_line, limits
+from rostra.cli.console_data import Row, answers, clock, first_line, limits, time_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import complain, print_json, print_text
@@ -179,15 +177,3 @@ def _happened(row: Row) -> str:
     if row["kind"] == "key":
         return row["detail"] or "written"
     return f"{row['before']} → {row['after']}" if row["before"] else f"registered, {row['after']}"
-
-
-def time_ms(text: str) -> int:
-    """The time that ``-since`` names, in milliseconds since 1970. A time of day is the last one that has passed."""
-    now = datetime.now().astimezone()
-    try:
-        if "-" in text:
-            return round(datetime.fromisoformat(text).astimezone().timestamp() * 1000)
-        begin = datetime.combine(now.date(), clock_time.fromisoformat(text)).astimezone()
-    except (ValueError, OverflowError):
-        raise BadRequest(f'rostra changes: -since "{text}" is no time, like 14:02 or 2026-12-18T14:02:07', field="since") from None
-    return round((begin if begin <= now else begin - timedelta(days=1)).timestamp() * 1000)
