@@ -13,7 +13,7 @@ first matching row applies::
     without Origin, or with one that has the host and port of Host        yes       yes
     with another Origin, or "null"                                        yes       no
 
-With ``ui_config.read_only``, only programs may write.
+With ``ui_config.read_only``, only programs may write. Pages may still log in and out, because reading needs a token too.
 
 Browsers send ``Sec-Fetch-Site`` (https://www.w3.org/TR/fetch-metadata) only if the name is proven, by a certificate or as localhost, and
 pages cannot set it. ``Forwarded`` and ``X-Forwarded-Host`` are ignored, because pages can set them.
@@ -50,11 +50,11 @@ class WebPages:
         self._origins = frozenset(map(_normalized, origins))
         self._hosts = frozenset(_host(origin.partition("://")[2]) for origin in self._origins)
 
-    def refusal(self, headers: Mapping[str, str], *, writes: bool, is_tls: bool) -> str:
+    def refusal(self, headers: Mapping[str, str], *, writes: bool, is_tls: bool, is_login: bool = False) -> str:
         """The reason to refuse the request, or an empty string. With ``is_tls`` the browser has checked the name."""
         if not is_from_browser(headers):
             return ""
-        if writes and self.read_only:
+        if writes and self.read_only and not is_login:
             return f"Writes from web pages are refused, because {READ_ONLY} is set"
         origin, host, site = headers.get("origin"), headers.get("host", "").lower(), headers.get("sec-fetch-site")
         if _host(host) in self._hosts if origin is None else _normalized(origin) in self._origins:

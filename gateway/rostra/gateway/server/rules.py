@@ -12,6 +12,7 @@ from rostra.gateway.http.browsers import WebPages
 from rostra.gateway.settings import GatewaySettings
 
 READING_METHODS: Final = frozenset({"GET", "HEAD", "OPTIONS"})
+LOGIN_PATHS: Final = frozenset({"/v1/acl/oidc/callback", "/v1/acl/logout"})
 
 
 class Rules:
@@ -37,7 +38,7 @@ class Rules:
         writes = method not in READING_METHODS
         if writes and self._writers and not self._may_write(client):
             return Answer(403, (TEXT, VARY))
-        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls)
+        reason = self.pages.refusal(headers, writes=writes and not is_question, is_tls=is_tls, is_login=path in LOGIN_PATHS)
         return text_answer(403, reason) if reason else None
 
     def is_blocked(self, path: str) -> bool:
