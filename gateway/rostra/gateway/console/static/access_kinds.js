@@ -98,7 +98,7 @@ export const KINDS = {
     label: (record) => record.DisplayName || record.Name,
     fields: [
       text("Name", { once: true }),
-      text("Type", { once: true, options: ["jwt", "kubernetes"] }),
+      text("Type", { once: true, options: ["jwt", "kubernetes", "oidc"] }),
       text("DisplayName"),
       text("Description"),
       text("MaxTokenTTL"),
