@@ -16,8 +16,8 @@ NOT_THERE = "status of 404"
 class Stored:
     """The key/value store of an agent. Values are bytes."""
 
-    def __init__(self, address: str) -> None:
-        self._client = httpx.Client(base_url=f"http://{address}/v1/kv/", **PLAIN)
+    def __init__(self, address: str, token: str = "") -> None:
+        self._client = httpx.Client(base_url=f"http://{address}/v1/kv/", headers={"X-Consul-Token": token}, **PLAIN)
 
     def close(self) -> None:
         self._client.close()

@@ -48,6 +48,8 @@ def first_question(below: str, query: str, datacenter: str) -> Question:
     first, *segments = map(unquote, below.rstrip("/").split("/"))
     if first in ("setting", "settings"):
         return Question("pages/settings.js", "", {})
+    if below == "oidc/callback":
+        return Question("pages/login.js", "", {})
     asked = {name: values[0] for name, values in parse_qs(query).items()}
     found = _list_of(segments)
     if found is None:

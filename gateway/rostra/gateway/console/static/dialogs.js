@@ -36,21 +36,28 @@ export class Conflict extends Error {}
  * A button that begins a write. It is not there if the console is read-only. What goes wrong before the review is told in a dialog.
  * @param {string} words @param {() => unknown} begin @param {Record<string, any>} [props]
  */
-export function change(words, begin, props) {
+export const change = (words, begin, props) => !agent.read_only && button(words, begin, props);
+
+/** A button that tells what goes wrong. @param {string} words @param {() => unknown} begin @param {Record<string, any>} [props] */
+export function button(words, begin, props) {
   const onclick = async () => {
     try {
       await begin();
     } catch (error) {
-      tell(/** @type {Error} */ (error));
+      tell(inWords(/** @type {Error} */ (error)));
     }
   };
-  return !agent.read_only && h("button", { type: "button", onclick, ...props }, words);
+  return h("button", { type: "button", onclick, ...props }, words);
 }
 
-/** @param {Error} error */
-function tell(error) {
+/** Says in a dialog what went wrong. @param {string} words */
+export const tell = (words) => show(h("p", { role: "alert" }, words));
+
+/** A dialog that can only be closed. @param {...Child} children */
+export function show(...children) {
+  if (document.querySelector("dialog")) return;
   const dialog = document.createElement("dialog");
-  render(dialog, h("p", { role: "alert" }, inWords(error)), h("button", { onclick: () => dialog.close() }, t("write.close")));
+  render(dialog, children, h("button", { onclick: () => dialog.close() }, t("write.close")));
   dialog.addEventListener("close", () => dialog.remove());
   document.body.append(dialog);
   dialog.showModal();

@@ -2,6 +2,7 @@
 
 import { explain, go } from "./app.js";
 import { h } from "./dom.js";
+import { forgetToken, isLoggedIn, loginButtons } from "./login.js";
 import { badge, hides, loadCluster, mark, nothingIn, SELF, tokenName } from "./parts.js";
 import { to, toHit, toSettings } from "./routes.js";
 import { agent, Failure, get, token, withQuery } from "./server.js";
@@ -63,8 +64,9 @@ function status(page) {
     page.module.source && connection,
     page.module.source && h("button", { class: "plain", onclick: () => page.pause() }, t(page.paused ? "live.resume" : "live.pause")),
     token.get() && tokenInUse(page),
-    token.get() && h("button", { class: "plain", onclick: forgetToken }, t("nav.forget")),
+    token.get() && h("button", { class: "plain", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "nav.forget")),
     agent.acl && !token.get() && h("a", { href: toSettings() }, t("nav.no_token")),
+    agent.acl && (!token.get() || page.load(SELF, { every_s: TOKEN_S }).failure?.status === 403) && loginButtons(page),
     h("span", { title: exactly(now()) }, `${exactly(now(), false)} ${zoneName(now())}`),
     Math.abs(ahead) > MOST_CLOCK_S && h("span", { class: "state warning" }, t("time.differs", { seconds: Math.round(Math.abs(ahead)) })),
   );
@@ -75,11 +77,6 @@ function tokenInUse(page) {
   const { answer, failure } = agent.acl ? page.load(SELF, { every_s: TOKEN_S }) : { answer: null, failure: null };
   const words = answer ? t("nav.token", { name: tokenName(answer) }) : failure?.status === 403 && t("nav.bad_token");
   return words && h("a", { class: "whose", href: toSettings() }, words);
-}
-
-function forgetToken() {
-  token.set("");
-  go(location.href, { replace: true });
 }
 
 /** @param {any} cluster */

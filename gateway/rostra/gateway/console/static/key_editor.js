@@ -1,9 +1,10 @@
 // One key: its value, and the way from an edit to a write that overwrites nothing unseen.
 
 import { draw, explain, go } from "./app.js";
-import { change, changedLines, difference, review } from "./dialogs.js";
+import { change, changedLines, review } from "./dialogs.js";
 import { merge, withLineEnds } from "./difference.js";
 import { h } from "./dom.js";
+import { differenceOf, versions } from "./key_history.js";
 import { copy, curl, mark } from "./parts.js";
 import { mayWrite } from "./rights.js";
 import { to, toKey, toNode } from "./routes.js";
@@ -49,6 +50,7 @@ export function valueView(page, key) {
     entry && facts(page, entry),
     draft ? editor(page, key, entry, draft) : entry ? value(page, key, entry) : missing(page, key),
     isWritable === false && !agent.read_only && h("p", { class: "quiet" }, t("keys.not_writable")),
+    versions(page, key, entry?.index, isWritable && !draft ? (bytes, flags) => reviewWrite(page, key, entry, bytes, flags) : null),
   ];
 }
 
@@ -203,12 +205,6 @@ function overtaken(page, entry, draft) {
     ),
     draft.compares && entry && differenceOf(draft.base?.bytes ?? bytesOf(""), entry.bytes),
   );
-}
-
-/** @param {Uint8Array} before @param {Uint8Array} after */
-function differenceOf(before, after) {
-  const [old, now] = [textOf(before), textOf(after)];
-  return old === null || now === null ? difference(hex(before), hex(after)) : difference(old, now);
 }
 
 /** @param {Page} page @param {string} key @param {Draft} draft */

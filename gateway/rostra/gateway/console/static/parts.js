@@ -199,7 +199,7 @@ export const loadCluster = (page) => page.load(withQuery("/v1/console/cluster", 
 export const SELF = "/v1/acl/token/self";
 
 /** What people call a token. @param {any} record */
-export const tokenName = (record) => record.Description || record.AccessorID;
+export const tokenName = (record) => record.Name || record.Description || record.AccessorID;
 
 export const STATUS = "/v1/console/status";
 const STATUS_S = 10;

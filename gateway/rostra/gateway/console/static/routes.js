@@ -41,6 +41,7 @@ export function routeOf(url) {
   const below = url.pathname.slice(root.pathname.length);
   const [dc = "", ...rest] = below.replace(/^\/+/, "").split("/");
   if (dc === "setting" || dc === "settings") return { page: "settings", dc: agent.datacenter, names: {}, query: url.searchParams, url };
+  if (below === "oidc/callback") return { page: "login", dc: agent.datacenter, names: {}, query: url.searchParams, url };
   const segments = rest.length && rest.at(-1) === "" && rest[0] !== "kv" ? rest.slice(0, -1) : rest;
   for (const [pattern, page] of PATTERNS) {
     const names = match(pattern ? pattern.split("/") : [], segments);

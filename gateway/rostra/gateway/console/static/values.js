@@ -41,14 +41,19 @@ export async function readEntry(path, signal) {
   try {
     const text = await (await request(path, { signal })).text();
     const [{ Key, Value, Session, ModifyIndex }] = JSON.parse(text);
-    const letters = atob(Value ?? "");
-    const bytes = new Uint8Array(letters.length).map((_, at) => letters.charCodeAt(at));
+    const bytes = decoded(Value ?? "");
     const flags = /"Flags": ?(\d+)/.exec(text)?.[1] ?? "0";
     return { key: Key, bytes, text: textOf(bytes), flags, session: Session ?? "", index: ModifyIndex };
   } catch (failure) {
     if (failure instanceof Failure && failure.status === 404) return null;
     throw failure;
   }
+}
+
+/** The bytes of a text in Base64. @param {string} text */
+export function decoded(text) {
+  const letters = atob(text);
+  return new Uint8Array(letters.length).map((_, at) => letters.charCodeAt(at));
 }
 
 /** Names of keys; none if nothing begins so. @param {string} path @param {AbortSignal} [signal] @returns {Promise<string[]>} */

@@ -185,6 +185,36 @@ const WORDS = {
     "有 {count} 处双方修改了相同的行。文本中保留您的版本；检查更改时会将对方的行显示为删除。",
   ],
 
+  // Versions of keys
+  "versions.title": ["Versions", "版本"],
+  "versions.time": ["Time", "时间"],
+  "versions.who": ["Who", "操作者"],
+  "versions.value": ["Size", "大小"],
+  "versions.index": ["Index", "索引"],
+  "versions.older": ["before the history began", "早于历史记录"],
+  "versions.deleted": ["deleted", "已删除"],
+  "versions.of_backup": ["of a backup", "（来自备份）"],
+  "versions.difference": ["Difference", "差异"],
+  "versions.restore": ["Restore …", "恢复……"],
+  "versions.change": ["Change of {key} at index {index}", "{key} 在索引 {index} 处的更改"],
+  "versions.no_before": ["What the key was before is unknown. This is the whole value.", "此前的值未知，这里显示完整的值。"],
+  "versions.no_lines": ["No line differs.", "没有不同的行。"],
+  "versions.off": ["History is off for this key, so old values are not kept. To enable it:", "此键未启用历史记录，不保留旧值。启用方法："],
+  "versions.unknown": ["The history is unknown.", "历史记录未知。"],
+  "versions.none": ["No version is known.", "没有已知的版本。"],
+  "versions.complete": [
+    "The history is complete since {time}. Earlier changes may be missing.",
+    "历史记录自 {time} 起完整，更早的更改可能缺失。",
+  ],
+  "versions.keep": ["It keeps {count} {count|version|versions} of a key.", "每个键保留 {count} 个版本。"],
+  "versions.deleted_keys": ["Deleted keys", "已删除的键"],
+  "versions.present_keys": ["Present keys", "现有的键"],
+  "versions.none_deleted": ["No deleted key is known.", "没有已知的已删除键。"],
+  "versions.folder_off": [
+    "History is not on for all of this folder, so its deleted keys are unknown. If it is on for a part, type the beginning of those names.",
+    "此文件夹未整体启用历史记录，因此已删除的键未知。如果其中一部分已启用，请输入那些名称的开头。",
+  ],
+
   // Locks
   "locks.key": ["Key", "键"],
   "locks.holder": ["Held by", "持有者"],
@@ -384,11 +414,24 @@ const WORDS = {
   "access.option_global": ["all datacenters", "所有数据中心"],
   "access.option_jwt": ["JWT", "JWT"],
   "access.option_kubernetes": ["Kubernetes", "Kubernetes"],
+  "access.option_oidc": ["OIDC", "OIDC"],
   "access.option_service": ["a service identity", "服务身份"],
   "access.option_node": ["a node identity", "节点身份"],
   "access.option_role": ["a role", "角色"],
   "access.option_policy": ["a policy", "策略"],
   "access.option_templated-policy": ["a template", "策略模板"],
+
+  // Login
+  "login.title": ["Login", "登录"],
+  "login.with": ["Log in with {name}", "使用 {name} 登录"],
+  "login.out": ["Log out", "退出登录"],
+  "login.foreign": ["This tab did not begin this login, or it is over. Log in again.", "此登录并非本标签页发起或已结束，请重新登录。"],
+  "login.provider": ["The provider refused the login: {text}", "身份提供方拒绝了登录：{text}"],
+  "login.failed": ["The login failed. {text}", "登录失败。{text}"],
+  "login.not_ended": [
+    "This tab has forgotten the token, but it may be valid until it expires. {text}",
+    "本标签页已清除令牌，但它在到期前可能仍然有效。{text}",
+  ],
 
   // Settings
   "settings.token": ["Token", "令牌"],

@@ -4,6 +4,7 @@ import { explain, go } from "../app.js";
 import { change, review } from "../dialogs.js";
 import { h } from "../dom.js";
 import { valueView } from "../key_editor.js";
+import { deletedKeys } from "../key_history.js";
 import { copy, curl, filters, hiddenNotice, hides, table } from "../parts.js";
 import { mayWrite } from "../rights.js";
 import { to, toKey } from "../routes.js";
@@ -41,13 +42,11 @@ function crumbs(key) {
 
 /** @param {Page} page @param {string} prefix */
 function folder(page, prefix) {
-  const { query, dc } = page.route;
+  const { query } = page.route;
   const wanted = prefix + (query.get("q") ?? "");
-  const parameters = { keys: "true", separator: "/", limit: WINDOW + 1, "start-after": query.get("after") };
-  const { answer, failure } = loadKeys(page, wanted, parameters, { every_s: LOOK_S, by: readNames });
-  if (answer) page.state.names = answer;
-  const names = /** @type {string[] | undefined} */ (page.state.names);
   const mayCreate = mayWrite(page, "key", prefix, "write-any");
+  const showsDeleted = query.has("deleted");
+  const turn = () => (page.forget("/v1/kv"), page.ask({ deleted: showsDeleted ? "" : "1", after: "", before: "" }));
   return [
     hiddenNotice(sight(page)),
     filters(page, {
@@ -55,11 +54,24 @@ function folder(page, prefix) {
       more: [
         mayCreate &&
         change(t("keys.new"), () => page.ask({ create: query.has("create") ? "" : "1" }), { "aria-expanded": String(query.has("create")) }),
-        prefix !== "" && mayWrite(page, "key", prefix, "write-prefix") &&
+        h("button", { type: "button", onclick: turn }, t(showsDeleted ? "versions.present_keys" : "versions.deleted_keys")),
+        prefix !== "" && !showsDeleted && mayWrite(page, "key", prefix, "write-prefix") &&
         change(t("keys.delete_folder"), () => deleteFolder(page, prefix), { class: "danger" }),
       ],
     }),
     query.has("create") && mayCreate && newKey(page, prefix),
+    showsDeleted ? [h("h2", null, t("versions.deleted_keys")), deletedKeys(page, wanted)] : presentKeys(page, prefix, wanted),
+  ];
+}
+
+/** @param {Page} page @param {string} prefix @param {string} wanted */
+function presentKeys(page, prefix, wanted) {
+  const { query, dc } = page.route;
+  const parameters = { keys: "true", separator: "/", limit: WINDOW + 1, "start-after": query.get("after") };
+  const { answer, failure } = loadKeys(page, wanted, parameters, { every_s: LOOK_S, by: readNames });
+  if (answer) page.state.names = answer;
+  const names = /** @type {string[] | undefined} */ (page.state.names);
+  return [
     failure && h("p", { class: "notice" }, explain(failure)),
     names ? entries(page, prefix, names) : !failure && h("p", null, t("live.loading")),
     copy(page, t("copy.curl"), curl(keyPath(wanted, dc, { keys: "true", separator: "/" }))),

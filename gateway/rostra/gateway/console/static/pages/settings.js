@@ -3,6 +3,7 @@
 import { explain } from "../app.js";
 import { h } from "../dom.js";
 import { shortcuts } from "../head.js";
+import { forgetToken, isLoggedIn } from "../login.js";
 import { select, SELF, tokenName } from "../parts.js";
 import { to } from "../routes.js";
 import { agent, apiAddress, token } from "../server.js";
@@ -79,7 +80,6 @@ function tokenField(page) {
     event.target.reset();
     page.forget();
   };
-  const forget = () => (token.set(""), page.forget());
   return row(t("settings.token"), [
     whose(page),
     h(
@@ -94,7 +94,7 @@ function tokenField(page) {
         required: true,
       }),
       h("button", { class: "primary" }, t("settings.use")),
-      token.get() && h("button", { type: "button", onclick: forget }, t("settings.forget")),
+      token.get() && h("button", { type: "button", onclick: forgetToken }, t(isLoggedIn() ? "login.out" : "settings.forget")),
     ),
     h("p", { class: "quiet" }, t("settings.kept")),
   ]);

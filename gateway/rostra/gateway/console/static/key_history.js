@@ -1,0 +1,133 @@
+// The versions of a key, and the deleted keys of a folder. Each list says from when it is complete.
+
+import { explain } from "./app.js";
+import { button, change, difference, show } from "./dialogs.js";
+import { h } from "./dom.js";
+import { quoted, table } from "./parts.js";
+import { recordLink } from "./rights.js";
+import { to, toKey } from "./routes.js";
+import { agent, Failure, request } from "./server.js";
+import { exactly } from "./times.js";
+import { areEqual, bytesOf, decoded, hex, isLeaderless, keyPath, textOf } from "./values.js";
+import { hasWords, t } from "./words.js";
+
+/** @typedef {import("./app.js").Page} Page */
+/** @typedef {{Key: string, Index: number, Time: string | null, Deleted: boolean, Size: number, Flags: string, Author: any, Restored: boolean}} Version */
+
+const ROUTE = "/v1/kv-history/";
+const LOOK_S = 10;
+const WINDOW = 200;
+
+/** @param {Page} page @returns {import("./parts.js").Column[]} */
+const whenAndWho = (page) => [
+  { title: t("versions.time"), class: "tight", cell: ({ Time }) => (Time ? exactly(Date.parse(Time)) : t("versions.older")) },
+  { title: t("versions.who"), narrow: "under", named: true, cell: ({ Author }) => author(page, Author) },
+];
+
+/**
+ * `index` is that of the key as the page shows it. `restore` reviews a write; without it, none is offered.
+ * @param {Page} page @param {string} key @param {number | undefined} index @param {((bytes: Uint8Array, flags: string) => unknown) | null} restore
+ */
+export function versions(page, key, index, restore) {
+  if (page.state.versions_of !== index) page.forget(ROUTE);
+  page.state.versions_of = index;
+  const { answer, failure } = page.load(historyPath(page, key, { "no-values": "true" }), { every_s: LOOK_S, by: readAll });
+  const history = page.state.history = answer ?? page.state.history;
+  const heading = h("h2", null, t("versions.title"));
+  if (failure || !history) return [heading, unknown(failure)];
+  const enable = `rostra kv history enable ${quoted(key.replace(/\/[^/]*$/, "/"))}`;
+  if (!history.Enabled) return [heading, h("p", { class: "quiet" }, t("versions.off"), " ", h("code", { class: "lines" }, enable))];
+  const rows = /** @type {Version[]} */ (history.Versions);
+  const actions = (/** @type {Version} */ row) => [
+    button(t("versions.difference"), () => compare(page, row, rows[rows.indexOf(row) + 1], history.CompleteFrom)),
+    " ",
+    restore && !row.Deleted && row !== rows[0] && change(t("versions.restore"), async () => restore(await bytesAt(page, row), row.Flags)),
+  ];
+  /** @type {import("./parts.js").Column[]} */
+  const columns = [
+    ...whenAndWho(page),
+    { title: t("versions.value"), cell: (row) => (row.Deleted ? t("versions.deleted") : t("keys.bytes", { count: row.Size })) },
+    { title: t("versions.index"), narrow: false, cell: (row) => [String(row.Index), row.Restored && ` ${t("versions.of_backup")}`] },
+    { title: t("locks.actions"), class: "tight", narrow: "under", cell: actions },
+  ];
+  return [
+    heading,
+    rows.length > 0 && table(columns, rows, (row) => `${row.Index} ${row.Time}`, { label: t("versions.title") }),
+    h("p", { class: "foot" }, !rows.length && `${t("versions.none")} `, reach(history), " ", t("versions.keep", { count: history.Keep })),
+  ];
+}
+
+/** Also those in folders below. @param {Page} page @param {string} prefix */
+export function deletedKeys(page, prefix) {
+  const parameters = { recurse: "true", deleted: "true", limit: WINDOW, page: page.route.query.get("after") };
+  const { answer, failure } = page.load(historyPath(page, prefix, parameters), { by: read });
+  if (!answer) return unknown(failure);
+  if (!answer.Enabled) return h("p", { class: "notice" }, t("versions.folder_off"));
+  const link = (/** @type {Version} */ { Key }) => h("a", { href: toKey(Key, { value: Key.endsWith("/") && "1" }) }, Key);
+  const columns = [{ title: t("keys.name"), class: "name", cell: link }, ...whenAndWho(page)];
+  const next = answer.Next && h("button", { onclick: () => page.ask({ after: answer.Next }) }, t("list.next", { count: WINDOW }));
+  return [
+    answer.Versions.length > 0 && table(columns, answer.Versions, ({ Key }) => Key, { label: t("versions.deleted_keys") }),
+    h("p", { class: "foot" }, !answer.Versions.length && !next && `${t("versions.none_deleted")} `, reach(answer), " ", next),
+  ];
+}
+
+/** @param {Failure | null} failure */
+const unknown = (failure) =>
+  failure ? h("p", { class: "notice" }, t("versions.unknown"), " ", explain(failure)) : h("p", null, t("live.loading"));
+
+/** @param {{CompleteFromTime: string}} answer */
+const reach = ({ CompleteFromTime }) => t("versions.complete", { time: exactly(Date.parse(CompleteFromTime)) });
+
+/** @param {Page} page @param {{Kind: string, AccessorID: string, Name: string}} by */
+function author(page, { Kind, AccessorID, Name }) {
+  if (Kind === "token") return recordLink(page, { href: to(`acls/tokens/${AccessorID}`) }, Name || t("nav.token", { name: AccessorID }));
+  if (Kind === "anonymous" && !agent.acl) return t("by.request");
+  return t(hasWords(`by.kind_${Kind}`) ? `by.kind_${Kind}` : "by.unknown");
+}
+
+/** Shows what a version changed. @param {Page} page @param {Version} version @param {Version | undefined} before @param {number} completeFrom */
+async function compare(page, version, before, completeFrom) {
+  const [old, now] = await Promise.all([bytesAt(page, before), bytesAt(page, version)]);
+  const isKnown = before || (!version.Restored && version.Index > completeFrom);
+  const flags = before && !version.Deleted && before.Flags !== version.Flags;
+  show(
+    h("h2", null, t("versions.change", { key: version.Key, index: String(version.Index) })),
+    !isKnown && h("p", { class: "notice" }, t("versions.no_before")),
+    flags && h("p", null, t("keys.flags", { flags: `${before.Flags} → ${version.Flags}` })),
+    h("div", { class: "plan", tabindex: 0 }, areEqual(old, now) ? h("p", null, t("versions.no_lines")) : differenceOf(old, now)),
+  );
+}
+
+/** The difference of two values, in hex unless both are text. @param {Uint8Array} before @param {Uint8Array} after */
+export function differenceOf(before, after) {
+  const [old, now] = [textOf(before), textOf(after)];
+  return old === null || now === null ? difference(hex(before), hex(after)) : difference(old, now);
+}
+
+/** A version from a backup may have the index of another one. @param {Page} page @param {Version | undefined} version */
+async function bytesAt(page, version) {
+  if (!version || version.Deleted) return bytesOf("");
+  const { Versions } = await readAll(historyPath(page, version.Key, { version: version.Index }));
+  const found = Versions.find((/** @type {Version} */ each) => each.Time === version.Time);
+  if (!found) throw new Failure(404, "");
+  return decoded(found.Value);
+}
+
+/** @param {Page} page @param {string} key @param {Record<string, any>} parameters */
+const historyPath = (page, key, parameters) =>
+  keyPath(key, page.route.dc, { ...parameters, stale: isLeaderless(page) ? "true" : "" }).replace("/v1/kv/", ROUTE);
+
+/** One page. Flags have 64 bits, so they stay text. @param {string} path @param {AbortSignal} [signal] */
+const read = async (path, signal) =>
+  JSON.parse((await (await request(path, { signal })).text()).replace(/"Flags": ?(\d+)/g, '"Flags":"$1"'));
+
+/** All pages. @param {string} path @param {AbortSignal} [signal] */
+async function readAll(path, signal) {
+  let all = await read(path, signal);
+  while (all.Next) {
+    const more = await read(`${path}&page=${encodeURIComponent(all.Next)}`, signal);
+    all = { ...more, Versions: [...all.Versions, ...more.Versions] };
+  }
+  return all;
+}

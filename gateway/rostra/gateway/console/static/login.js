@@ -1,0 +1,72 @@
+// Login with an OpenID Connect provider, and logout. The servers exchange the code: the console only gets its own token.
+
+import { explain, go } from "./app.js";
+import { tell } from "./dialogs.js";
+import { h } from "./dom.js";
+import { Failure, root, token, write } from "./server.js";
+import { t } from "./words.js";
+
+/** @typedef {import("./app.js").Page} Page */
+
+/** The login that this tab has begun, while the browser is at the provider. */
+const BEGUN = "rostra.login";
+/** The token that a login gave to this tab. A token that was entered may be in use elsewhere, so the console never ends it. */
+const GIVEN = "rostra.given";
+const NONCE_BYTES = 32;
+const METHODS_S = 30;
+
+/** One button for each method. @param {Page} page */
+export function loginButtons(page) {
+  const methods = page.load("/v1/acl/oidc/methods", { every_s: METHODS_S }).answer ?? [];
+  const back = page.route.page === "login" ? root.href : location.href;
+  return methods.map((/** @type {any} */ { Name, DisplayName }) => {
+    const onclick = () => begin(Name, back).catch((failure) => tell(t("login.failed", { text: reason(failure) })));
+    return h("button", { class: "primary", onclick }, t("login.with", { name: DisplayName || Name }));
+  });
+}
+
+/** Goes to the provider. @param {string} AuthMethod @param {string} back The page to open after the login. */
+async function begin(AuthMethod, back) {
+  const ClientNonce = btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(NONCE_BYTES))));
+  const RedirectURI = new URL("oidc/callback", root).href;
+  const { AuthURL } = JSON.parse(await write("POST", "/v1/acl/oidc/auth-url", { AuthMethod, RedirectURI, ClientNonce }));
+  const State = new URL(AuthURL).searchParams.get("state");
+  sessionStorage.setItem(BEGUN, JSON.stringify({ AuthMethod, ClientNonce, State, back }));
+  location.assign(AuthURL);
+}
+
+/**
+ * Ends a login with the provider's answer, and opens the page where it began. Resolves to the reason if it fails. Anybody can make a link
+ * with such an answer, so without the right state not even its error is shown (RFC 6749, 10.12).
+ * @param {URLSearchParams} answer @returns {Promise<string>}
+ */
+export async function finishLogin(answer) {
+  const { back, ...begun } = JSON.parse(sessionStorage.getItem(BEGUN) ?? "{}");
+  if (!begun.State || answer.get("state") !== begun.State) return t("login.foreign");
+  sessionStorage.removeItem(BEGUN);
+  const error = [answer.get("error"), answer.get("error_description")].filter(Boolean).join(": ");
+  if (error) return t("login.provider", { text: error });
+  try {
+    token.set(JSON.parse(await write("POST", "/v1/acl/oidc/callback", { ...begun, Code: answer.get("code") })).SecretID);
+  } catch (failure) {
+    return t("login.failed", { text: reason(failure) });
+  }
+  sessionStorage.setItem(GIVEN, token.get());
+  await go(back, { replace: true });
+  return "";
+}
+
+/** Whether the token in use comes from a login in this tab. */
+export const isLoggedIn = () => token.get() === sessionStorage.getItem(GIVEN);
+
+/** Forgets the token, and ends it if a login gave it. */
+export async function forgetToken() {
+  const failure = isLoggedIn() ? await write("POST", "/v1/acl/logout").then(() => null, (error) => error) : null;
+  token.set("");
+  sessionStorage.removeItem(GIVEN);
+  await go(location.href, { replace: true });
+  if (failure && !failure.message.includes("ACL not found")) tell(t("login.not_ended", { text: reason(failure) }));
+}
+
+/** The server's own words: those of `explain` are about a token. @param {any} failure */
+const reason = (failure) => (failure instanceof Failure && !failure.status ? explain(failure) : failure.message);

@@ -1,0 +1,20 @@
+// Where the provider sends the browser after a login.
+
+import { h } from "../dom.js";
+import { finishLogin } from "../login.js";
+import { t } from "../words.js";
+
+/** @type {import("../app.js").PageModule} */
+export default {
+  title: () => t("login.title"),
+  view(page) {
+    const { answer } = page.load("login", {
+      by: () => {
+        // The code must not stay in the address bar, the history or a bookmark.
+        history.replaceState(null, "", location.pathname);
+        return finishLogin(page.route.query);
+      },
+    });
+    return answer ? h("p", { class: "notice lines", role: "alert" }, answer) : h("p", null, t("live.loading"));
+  },
+};

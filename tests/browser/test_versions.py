@@ -1,0 +1,144 @@
+"""The versions of a key in the console: differences, a restore that overwrites nothing unseen, and what is not known."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+from playwright.sync_api import BrowserContext, Locator, expect
+
+from ..process.harness.deployment import Deployment
+from .conftest import console_agent, visiting
+from .stored import NOT_THERE, Stored
+from .test_access import MANAGEMENT, READER, REFUSED, RULES, SETTINGS, create
+from .test_every_page import NARROW
+from .visitor import Visitor
+
+
+@pytest.fixture(scope="module")
+def agent(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Deployment]:
+    """It keeps three versions of the keys below ``shop/``. The reader may read them."""
+    deployment = console_agent(tmp_path_factory.mktemp("versions"), "-hcl", SETTINGS)
+    api = deployment.api
+    api.act_for(MANAGEMENT)
+    try:
+        deployment.start()
+        create(api, "policy", Name="shop", Rules=RULES)
+        create(api, "token", SecretID=READER, Policies=[{"Name": "shop"}])
+        assert api.put("/v1/kv/shop/older", 1).is_success
+        assert api.put("/v1/operator/kv-history/shop/?keep=3").is_success
+        yield deployment
+    finally:
+        deployment.stop()
+
+
+@pytest.fixture
+def stored(agent: Deployment) -> Iterator[Stored]:
+    found = Stored(agent.http_address, MANAGEMENT)
+    yield found
+    found.close()
+
+
+@pytest.fixture
+def visitor(tabs: BrowserContext, agent: Deployment) -> Iterator[Visitor]:
+    with visiting(tabs, agent.http_address) as found:
+        found.allow(f"{REFUSED}|{NOT_THERE}")
+        yield found
+
+
+def use(visitor: Visitor, secret: str) -> None:
+    """The next pages have this token. To enter it would take one page more."""
+    visitor.page.add_init_script(f"sessionStorage.setItem('rostra.token', '{secret}')")
+
+
+def rows(visitor: Visitor) -> Locator:
+    return visitor.page.get_by_role("table", name="Versions").locator("tbody tr")
+
+
+def click(visitor: Visitor, row: int, name: str) -> Locator:
+    """Returns the dialog that the button opens."""
+    visitor.click(rows(visitor).nth(row).get_by_role("button", name=name))
+    return visitor.page.get_by_role("dialog")
+
+
+def test_a_restore_has_the_bytes_and_flags_and_overwrites_nothing_unseen(visitor: Visitor, stored: Stored) -> None:
+    use(visitor, MANAGEMENT)
+    flags = 2**64 - 1
+    stored.write("shop/a//b?", b"\xff\0", flags=flags)
+    stored.write("shop/a//b?", b"\xff\0")
+    visitor.open("dc1/kv/?key=shop/a//b%3F")
+    expect(rows(visitor)).to_contain_text(["2 bytes", "2 bytes"])
+    expect(click(visitor, 0, "Difference")).to_contain_text(f"flags {flags} → 0")
+    visitor.click("Close")
+
+    dialog = click(visitor, 1, "Restore")
+    expect(dialog).to_be_visible()
+    stored.write("shop/a//b?", "theirs")
+    visitor.click("Write")
+    expect(dialog).to_contain_text("Nothing was written")
+    assert stored.value("shop/a//b?") == b"theirs"
+    visitor.click("Look at the new state")
+    expect(rows(visitor)).to_have_count(3)
+    click(visitor, 2, "Restore")
+    visitor.click("Write")
+    expect(visitor.page.get_by_text("Written.")).to_be_visible()
+    assert (stored.value("shop/a//b?"), stored.flags("shop/a//b?")) == (b"\xff\0", flags)
+
+
+def test_a_deleted_key_is_found_from_its_folder_and_comes_back(visitor: Visitor, stored: Stored) -> None:
+    use(visitor, MANAGEMENT)
+    page = visitor.page
+    stored.write("shop/old/port", "80")
+    stored.remove("shop/old/port")
+    visitor.open("dc1/kv/")
+    visitor.click("Deleted keys")
+    expect(page.get_by_text("its deleted keys are unknown")).to_be_visible()
+    visitor.click("Present keys")
+    visitor.click("shop/")
+    visitor.click("Deleted keys")
+    visitor.click("shop/old/port")
+    expect(rows(visitor)).to_contain_text(["deleted", "2 bytes"])
+    visitor.check_accessibility()
+    page.set_viewport_size({"width": NARROW, "height": 640})
+    assert page.evaluate("document.documentElement.scrollWidth") <= NARROW
+    dialog = click(visitor, 1, "Difference")
+    expect(dialog.locator("ins")).to_contain_text("+ 80")
+    expect(dialog).not_to_contain_text("unknown")
+    visitor.click("Close")
+    click(visitor, 1, "Restore").get_by_role("button", name="Create the key").click()
+    expect(rows(visitor)).to_have_count(3)
+    assert stored.value("shop/old/port") == b"80"
+
+
+def test_a_reader_sees_differences_and_what_was_dropped_is_unknown(visitor: Visitor, stored: Stored) -> None:
+    for number in range(5):
+        stored.write("shop/busy", f"{number}\n")
+    use(visitor, READER)
+    visitor.open("dc1/kv/shop/busy")
+    expect(visitor.page.get_by_text("This token may not change this key.")).to_be_visible()
+    expect(rows(visitor).get_by_role("button")).to_have_text(["Difference"] * 3)
+    expect(visitor.page.get_by_text("Earlier changes may be missing. It keeps 3 versions")).to_be_visible()
+    expect(click(visitor, 1, "Difference").locator("del, ins")).to_have_text(["- 2\n", "+ 3\n"])
+    visitor.click("Close")
+    expect(click(visitor, 2, "Difference")).to_contain_text("What the key was before is unknown")
+    visitor.click("Close")
+
+    for number in range(2):
+        stored.write("shop/older", f"later {number}")
+    visitor.open("dc1/kv/shop/older")
+    expect(rows(visitor).last).to_contain_text("before the history began")
+    expect(click(visitor, 2, "Difference")).to_contain_text("What the key was before is unknown")
+
+
+def test_history_that_is_off_or_cannot_be_read_is_not_shown_as_empty(visitor: Visitor, stored: Stored) -> None:
+    use(visitor, MANAGEMENT)
+    page = visitor.page
+    stored.write("other/key", "1")
+    visitor.open("dc1/kv/other/key")
+    expect(page.get_by_text("History is off for this key")).to_contain_text("rostra kv history enable 'other/'")
+    visitor.allow("status of 501")
+    page.route("**/v1/kv-history/**", lambda route: route.fulfill(status=501, body="the servers have an older version"))
+    for path in ("dc1/kv/shop/older", "dc1/kv/shop/?deleted=1"):
+        visitor.open(path)
+        expect(page.get_by_text("The history is unknown.")).to_be_visible()
+        expect(page.locator("main")).not_to_contain_text("is known")
