@@ -18,7 +18,8 @@ from .town import settle
 from .visitor import Visitor
 
 HOST = "127.36.0.1"
-"""Of every agent here. Nothing else exists for the browser."""
+"""Of every agent here, except those of a ``Site``. Nothing else exists for the browser."""
+SITE_HOSTS = ("127.0.33.1", "127.0.33.2")
 SOON_S = 5.0
 
 
@@ -43,7 +44,7 @@ def browser() -> Iterator[Browser]:
     if program is None:
         pytest.skip("needs chromium on PATH, or ROSTRA_BROWSER")
     expect.set_options(timeout=stretched(SOON_S) * 1000)
-    with chromium(program, HOST) as started:
+    with chromium(program, HOST, *SITE_HOSTS) as started:
         yield started
 
 
