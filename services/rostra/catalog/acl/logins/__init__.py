@@ -6,7 +6,7 @@
 ``kubernetes``  has the API server verify a token
 ``oidc``        the login of a person in a browser; ``oidc_state`` is what the browser carries between its two requests
 ``fetch``       one HTTP request with narrow limits, and its redirects
-``verifiers``   one verifier for each auth method
+``verifiers``   one verifier for each auth method; ``jwt_verifier`` is that for web tokens
 ``bindings``    from a verified identity to the links of a token
 ``service``     all of this, for AclService
 """

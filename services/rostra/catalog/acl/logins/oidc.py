@@ -9,22 +9,20 @@ from base64 import b64encode
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from hashlib import sha256
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from msgspec.structs import replace
 
 from rostra.catalog.acl.logins.addresses import Target, check_next, check_url, refuse_exposed
 from rostra.catalog.acl.logins.fetch import fetch
+from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
 from rostra.catalog.acl.logins.oidc_state import VALID_S, State, StateKey, base64url
 from rostra.catalog.acl.logins.settings import OidcSettings
 from rostra.catalog.acl.logins.web_tokens import Claims, lacks_claims, names_in
 from rostra.common.filters.logins import Identity
 from rostra.common.model.access_rules import MAX_ROLE_NAME_LENGTH
 from rostra.errors import BadRequest, PermissionDenied, Unavailable
-
-if TYPE_CHECKING:
-    from rostra.catalog.acl.logins.verifiers import JwtVerifier
 
 TIMEOUT_S: Final = 8.0
 """For all requests to the provider in one step of a login. There can be six, and the client waits 10 s."""

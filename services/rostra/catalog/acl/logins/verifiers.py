@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from rostra.catalog.acl.logins.key_sets import FetchedKeys
-from rostra.catalog.acl.logins.keys import Key, read_public_key
+from rostra.catalog.acl.logins.jwt_verifier import JwtVerifier
 from rostra.catalog.acl.logins.kubernetes import KubernetesVerifier
 from rostra.catalog.acl.logins.oidc import OidcVerifier
-from rostra.catalog.acl.logins.settings import JwtSettings, read_jwt_settings, read_oidc_settings
-from rostra.catalog.acl.logins.web_tokens import Claims, check_claims, key_id_of, names_in, read_claims
+from rostra.catalog.acl.logins.settings import read_jwt_settings, read_oidc_settings
 from rostra.common.filters.logins import Identity
 from rostra.common.model.access import AuthMethod
 from rostra.common.model.access_rules import config_of
-from rostra.errors import BadRequest, PermissionDenied, Unavailable
 
 MAX_VERIFIERS: Final = 256
 
@@ -57,50 +53,3 @@ class Verifiers:
         while len(self._kept) > MAX_VERIFIERS:
             self._kept.popitem(last=False)
         return self._kept[key]
-
-
-class JwtVerifier:
-    """Verifies JSON Web Tokens."""
-
-    def __init__(self, settings: JwtSettings, clock: Callable[[], float], *, requires_https: bool) -> None:
-        self._settings = settings
-        self._clock = clock
-        self._given = [read_public_key(text, f"JWTValidationPubKeys[{number}]") for number, text in enumerate(settings.public_keys)]
-        self.fetched = FetchedKeys(settings, clock, requires_https=requires_https)
-
-    async def prepare(self) -> Sequence[str]:
-        if self._given:
-            return ()
-        name = "JWKSURL" if self._settings.keys_url else "OIDCDiscoveryURL"
-        try:
-            return await self.fetched.fetch()
-        except Unavailable as error:
-            raise BadRequest(f"Invalid Auth Method: error checking {name}: {error}", field=f"Config.{name}") from None
-
-    async def verify(self, token: str) -> Identity:
-        return names_in(await self.claims(token), self._settings)
-
-    async def claims(self, token: str) -> Claims:
-        """The claims of a valid token."""
-        settings = self._settings
-        claims = await self._signed_claims(token)
-        if settings.discovery_url and claims.get("iss") != settings.discovery_url:
-            raise PermissionDenied(f'error validating signature: token issued by a different provider, expected "{settings.discovery_url}"')
-        check_claims(claims, settings, self._clock(), needs_expiration=bool(settings.discovery_url))
-        return claims
-
-    async def _signed_claims(self, token: str) -> Claims:
-        key_id = key_id_of(token)
-        if self._given:
-            return await self._read(token, self._given)
-        keys = await self.fetched.known(key_id)
-        try:
-            return await self._read(token, keys)
-        except PermissionDenied:  # the provider may have a new key, under a new ID or under the same
-            renewed = await self.fetched.renewed(key_id)
-            if renewed == keys:
-                raise
-        return await self._read(token, renewed)
-
-    async def _read(self, token: str, keys: Sequence[Key]) -> Claims:
-        return await asyncio.to_thread(read_claims, token, keys, self._settings.algorithms)  # each key takes up to 1 ms
