@@ -21,12 +21,12 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture(scope="module")
 def benchmarks() -> Iterator[Any]:
     """The modules of the folder, which are scripts and import each other by name."""
-    sys.path.insert(0, str(ROOT / "benchmarks"))
-    try:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.syspath_prepend(ROOT / "benchmarks")
+        patch.setitem(sys.modules, "fleet", None)  # a package of the simulations has this name too, and gets it back afterwards
+        del sys.modules["fleet"]
         names = ("fleet", "fleet_data", "fleet_operations", "machine", "pages", "report", "rows", "targets")
         yield SimpleNamespace(**{name: importlib.import_module(name) for name in names})
-    finally:
-        sys.path.remove(str(ROOT / "benchmarks"))
 
 
 @pytest.fixture

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
-from prometheus_client import REGISTRY
 
 from rostra.common.model.authorities import Authorities
 from rostra.common.role_clients.access import AccessClient
@@ -20,6 +19,7 @@ from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
 from rostra.gateway.api.base.upstreams import Backends
+from rostra.gateway.metrics import REQUESTS
 from rostra.gateway.role import GatewayRole
 from rostra.gateway.settings import GatewaySettings
 
@@ -95,8 +95,9 @@ class Connection:
 
 
 def requests_shown(way: str) -> float:
-    """By all gateways of this process so far."""
-    return REGISTRY.get_sample_value("rostra_gateway_requests_total", {"way": way}) or 0.0
+    """By all gateways of this process so far. To collect the whole registry would take longer than most tests."""
+    (family,) = REQUESTS.collect()
+    return next(sample.value for sample in family.samples if sample.name == "rostra_gateway_requests_total" and sample.labels["way"] == way)
 
 
 class World:
