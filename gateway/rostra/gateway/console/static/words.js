@@ -402,7 +402,7 @@ const WORDS = {
   "access.hint_Local": ["A local token is known in this datacenter only.", "本地令牌仅在此数据中心有效。"],
   "access.hint_AuthMethod": ["", ""],
   "access.hint_Type": ["", ""],
-  "access.hint_MaxTokenTTL": ["1m to 24h; empty: they do not end.", "1m 至 24h；留空表示永不过期。"],
+  "access.hint_MaxTokenTTL": ["1m to 24h; empty: no end, or 8h for oidc.", "1m 至 24h；留空表示永不过期（oidc 为 8h）。"],
   "access.hint_TokenLocality": ["", ""],
   "access.hint_Config": ["JSON, as in the documentation of the type.", "JSON，格式见该类型的文档。"],
   "access.hint_Selector": ["For example value.branch==main; empty: all logins.", "例如 value.branch==main；留空表示所有登录。"],
