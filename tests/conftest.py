@@ -50,6 +50,7 @@ LONG = (
     "unit/gateway/server/test_fuzz.py", "unit/gateway/server/test_ways_together.py",
     "unit/views/test_hub_failover.py", "unit/views/test_hub_property.py", "unit/consensus/raft/test_driver_cluster.py",
     "unit/catalog/store/test_sorted_records.py", "unit/common/role_clients/test_contract.py",
+    "unit/consensus/service/test_succession.py", "unit/catalog/acl/test_dates.py", "simulation/gossip/test_blocked_udp.py",
     "unit/catalog/test_interop.py", "unit/agent/config/test_consul.py", "unit/test_contracts.py", "unit/test_deploy.py",
 )  # fmt: skip
 """Folders and files whose tests get the marker ``long``. So does each test marked ``interop``, and each property test (hypothesis).
