@@ -40,7 +40,7 @@ def build(folder: Path) -> Program:
     _add(proto / "catalog.proto", "message Node {\n", f"  // New.\n  string colour = {COLOUR_FIELD};\n")
     subprocess.run([sys.executable, "-c", GENERATE, str(proto.parents[1])], check=True)
 
-    _add(services / "version.py", f"COMMAND_LEVEL: Final = {COMMAND_LEVEL}\n", f"COMMAND_LEVEL = {LEVEL}  # type: ignore[misc]\n")
+    _add(services / "version.py", f"COMMAND_LEVEL = {COMMAND_LEVEL}\n", f"COMMAND_LEVEL = {LEVEL}\n")
     _replace(services / "common/model/catalog.py", "\n\n\nclass ServiceAddress(", '\n    colour: str = ""\n\n\nclass ServiceAddress(')
     _add(
         services / "common/model/proto.py",
