@@ -12,6 +12,7 @@ from rostra.common.listening import OWN_PORTS, Ports
 from rostra.common.rpc.rates import Rates
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.metrics import QUERIES
+from rostra.gateway.reads.resultsets import UNUSED_S
 from rostra.gateway.routes import build_table
 from rostra.gateway.server.door import Door
 from rostra.gateway.server.guard import Guard
@@ -92,7 +93,9 @@ class GatewayRole:
 
     async def run(self) -> None:
         """Runs until it is cancelled. The event loop serves the connections."""
-        await asyncio.get_running_loop().create_future()
+        while True:
+            await asyncio.sleep(UNUSED_S)
+            self.door.forget_unused()
 
     async def stop(self) -> None:
         self._started = False

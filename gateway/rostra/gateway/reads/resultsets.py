@@ -28,6 +28,11 @@ from rostra.views.view import View
 MAX_RESULT_SETS: Final = 4096
 """Result sets kept. The least recently used one is forgotten first. If its read comes again, it starts at the index of its views."""
 
+UNUSED_S: Final = 300.0
+UNUSED_PERIODS: Final = 3
+"""A result set is forgotten when nobody has asked for it in so many periods: nobody reports that its name or its token was deleted. A
+blocking query asks again before that."""
+
 MAX_BYTES: Final = 64 * 1024 * 1024
 """Bytes of answers kept. Beyond this, the oldest answers keep only their length and hash, which tell whether the answer has changed."""
 
@@ -98,6 +103,7 @@ class ResultSet:
         "in_progress",
         "index",
         "key_bytes",
+        "period",
         "views_index",
     )
 
@@ -134,6 +140,8 @@ class ResultSet:
         self._pretty: bytes | None = None
         self.key_bytes = 0
         """Size of what the read asks for, if that is long."""
+        self.period = 0
+        """The last one in which it was asked for."""
 
     def refresh(self, views: Sequence[View]) -> ResultSet:
         """Brings body and index up to date with the views. Costs next to nothing if the views are unchanged."""
@@ -260,7 +268,7 @@ class ResultSets:
         self._kept_bytes = 0
         self._by_length: dict[int, ResultSet] = {}
         self._long_keys: dict[Hashable, None] = {}
-        self._key_bytes = 0
+        self._key_bytes = self._period = 0
 
     def __len__(self) -> int:
         return len(self._sets)
@@ -279,7 +287,15 @@ class ResultSets:
                 self._forget(next(iter(self._sets)))
         else:
             self._sets.move_to_end(key)
+        found.period = self._period
         return found
+
+    def forget_unused(self) -> None:
+        """Ends a period. Call it every ``UNUSED_S``."""
+        self._period += 1
+        for key in [key for key, results in self._sets.items() if self._period - results.period > UNUSED_PERIODS]:
+            self._forget(key)
+        self._by_length.clear()
 
     def _forget(self, key: Hashable) -> None:
         results = self._sets.pop(key)

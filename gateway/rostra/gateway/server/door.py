@@ -131,6 +131,13 @@ class Door:
             self._all_gone.set()
         self.clients.remove(connection.peer, connection.use)
 
+    def forget_unused(self) -> None:
+        """Empties the tables that hold secrets and rights of tokens, which may be deleted by now. So each read that is still in use asks
+        for its result set again."""
+        self.memo.clear()
+        self.router.prepared.clear()
+        self.reads.results.forget_unused()
+
     def sweep(self) -> None:
         """Ends connections that were too long in one state. Called about once a second while there are connections."""
         self._sweep_some(list(self._connections))

@@ -43,6 +43,10 @@ class Memo:
         self._heads: dict[bytes, Head] = {}
         """Whole requests without a body. Blocking queries are left out, because their index changes."""
 
+    def clear(self) -> None:
+        self._headers.clear()
+        self._heads.clear()
+
     def find(self, data: bytes) -> tuple[Head, bytes] | None:
         """Head and body, if ``data`` is one whole request with known headers."""
         if len(data) <= MAX_HEAD_BYTES and (head := self._heads.get(data)) is not None:

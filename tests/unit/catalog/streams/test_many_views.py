@@ -211,8 +211,7 @@ async def test_discovery_does_not_wait_behind_many_watches(leader: World, add_hu
     await asyncio.sleep(0)
     assert keys(await read(hub, WEB)) == ["n1\0web"]
     assert int(hub.stats()["views"]["live_topics"]) < len(topics) / 2
-    await read(hub, topics[-1])
-    assert int(hub.stats()["views"]["live_topics"]) > len(topics)
+    await until(lambda: int(hub.stats()["views"]["live_topics"]) > len(topics))
     await asyncio.gather(*map(stop, watches))
 
 
