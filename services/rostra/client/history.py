@@ -55,14 +55,21 @@ def versions(key: str, recurse: bool, query: Mapping[str, str]) -> Dialogue[tupl
 def entries(key: str, recurse: bool, at: Moment | None) -> Dialogue[tuple[list[Entry], Mapping[str, str]]]:
     """The keys at that moment, or now, and the headers of the answer."""
     if at is not None:
-        # The log has nanoseconds. With the last one of the microsecond, the time of a version finds that version.
-        text = str(at) if isinstance(at, int) else f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}999Z"
-        past, headers = yield from versions(key, recurse, {"at": text})
-        return [Entry.from_json({**each, "ModifyIndex": each["Index"]}) for each in past["Versions"]], headers
+        past, headers = yield from versions(key, recurse, _at(at))
+        return _entries(past), headers
     answer = yield "GET", f"/v1/kv/{quote(key)}", {"recurse": ""} if recurse else {}, b""
     found = map(Entry.from_json, [] if answer.status == 404 else json.loads(answer.body))
     # If a//b has no keys, the agent answers with those of a/b. A rollback would delete them.
     return [entry for entry in found if entry.key.startswith(key)], answer.headers
+
+
+def _at(moment: Moment) -> dict[str, str]:
+    """The log has nanoseconds. With the last one of the microsecond, the time of a version finds that version."""
+    return {"at": str(moment) if isinstance(moment, int) else f"{moment.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%f}999Z"}
+
+
+def _entries(history: Mapping[str, Any]) -> list[Entry]:
+    return [Entry.from_json({**each, "ModifyIndex": each["Index"]}) for each in history["Versions"]]
 
 
 def diff(key: str, recurse: bool, since: Moment | None, until: Moment | None) -> Dialogue[tuple[Difference, ...]]:
@@ -94,7 +101,8 @@ def _content(entry: Entry | None) -> tuple[bytes, int] | None:
 def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[Batch], list[str]]]:
     """What a rollback would do, its transactions, and why it may be partial. Raises ``Conflict`` if one of the keys is locked."""
     present, _ = yield from entries(key, recurse, None)
-    past, headers = yield from entries(key, recurse, to)
+    history, headers = yield from versions(key, recurse, _at(to))
+    past = _entries(history)
     differences = tuple(each for each in _differences(present, past) if NOT_UTF8 not in each.key)
     steps = list(batches(map(_write, differences), OPERATIONS_MAX))
     risks = [f"the rollback is not atomic: it takes {len(steps)} transactions"] if len(steps) > 1 else []
@@ -102,7 +110,8 @@ def plan(key: str, recurse: bool, to: Moment) -> Dialogue[tuple[Rollback, list[B
         risks.append("keys that the token may not read stay as they are")
     if any(NOT_UTF8 in entry.key for entry in present + past):
         risks.append("keys whose names are not UTF-8 stay as they are")
-    return Rollback(differences, int(headers["x-consul-index"])), steps, risks
+    is_final = history["Keep"] == 1 and any(each.after for each in differences)  # a deletion displaces no version
+    return Rollback(differences, None if is_final else int(headers["x-consul-index"])), steps, risks
 
 
 def _write(change: Difference) -> Write:

@@ -242,10 +242,10 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Rollback:
-    """What a rollback has changed. One to the index ``undo_to`` undoes it."""
+    """What a rollback has changed. One to the index ``undo_to`` undoes it; None: its history keeps too few versions for that."""
 
     differences: tuple[Difference, ...]
-    undo_to: int
+    undo_to: int | None
 
 
 class KnownSettings(Mapping[str, str]):

@@ -134,6 +134,8 @@ def test_writers_and_blocked_endpoints_are_those_of_http(tmp_path: Path, is_spli
         keys, streams = KeyValueServiceStub(channel), CatalogStreamServiceStub(channel)
         eventually(lambda: CatalogServiceStub(channel).ListNodes(catalog_pb2.ListNodesRequest(), timeout=LIMIT_S).nodes, LIMIT_S)
         assert [node.api.put("/v1/kv/a").status_code, node.api.get("/v1/kv/secret/a").status_code] == [403, 403]
+        assert [node.api.get(f"/v1/kv-history/{key}").status_code for key in ("a", "secret/a")] == [200, 403]
+        assert error_of(lambda: keys.ListKeyVersions(keys_pb2.ListKeyVersionsRequest(key=b"secret/a"), timeout=LIMIT_S))[0] is DENIED
         code, text = error_of(lambda: keys.PutKey(keys_pb2.PutKeyRequest(key=b"a"), timeout=LIMIT_S))
         assert (code, "allow_write_http_from" in text, "ports.grpc" in text) == (DENIED, True, True)
         with kept_open(streams.Write, *write(b"a")) as call:

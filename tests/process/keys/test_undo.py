@@ -287,6 +287,17 @@ def test_a_token_that_may_not_read_all_keys_is_told_so(closed: Deployment, kv: K
     assert (refused.code, "Permission denied" in refused.err, len(state(keys))) == (1, True, 2)
 
 
+def test_a_rollback_promises_no_undo_that_would_be_refused(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
+    assert kv("history", "enable", "-keep", "1", "c/").code == 0
+    before = int(now(closed))
+    keys.put("c/new", "x")
+    deleted = keys.rollback("c/new", to=before)
+    latest = now(closed)
+    done = kv("rollback", "-yes", "-to", str(deleted.undo_to), "c/new")
+    assert (state(keys), "To undo" in done.out, "cannot be undone" in done.err) == ({"c/new": (b"x", 0)}, False, True)
+    assert "is complete only from" in kv("rollback", "-yes", "-to", latest, "c/new").err
+
+
 async def test_the_async_client_takes_indexes_and_times(closed: Deployment, kv: Kv, keys: sync.Keys) -> None:
     async with Client(closed.http_address, token=ROOT) as client:
         await client.keys.put("c/a", "good", flags=1)

@@ -32,7 +32,7 @@ def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
         discovery_max_stale_s=settings.queries.discovery_max_stale_s,
         unknown_check_is_404=settings.http.unknown_check_is_404,
         response_headers=settings.http.response_headers | ({TRANSLATES: "true"} if settings.addresses.translate_wan else {}),
-        block_endpoints=settings.http.block_endpoints,
+        block_endpoints=settings.http.blocked_paths,
         allow_write_http_from=settings.http.allow_write_http_from,
         web_origins=settings.http.web_origins,
         domains=(settings.dns.domain, settings.dns.alt_domain),

@@ -322,6 +322,12 @@ class Http(Group, frozen=True):
     max_blocked_queries: int
     max_answer_bytes: int
 
+    @property
+    def blocked_paths(self) -> tuple[str, ...]:
+        """``block_endpoints``, and the history of the keys that it blocks."""
+        keys = (each.removeprefix("/v1/kv/") for each in self.block_endpoints if each.startswith("/v1/kv/"))
+        return (*self.block_endpoints, *(f"/v1/kv-history/{key}" for key in keys))
+
 
 class Console(Group, frozen=True):
     """The web console. ``content_path`` begins and ends with a slash."""

@@ -34,7 +34,7 @@ def with_http_rules(handlers: Handlers, settings: Settings) -> Handlers:
 
 class _Rules:
     def __init__(self, settings: Settings) -> None:
-        self._blocked = settings.http.block_endpoints
+        self._blocked = settings.http.blocked_paths
         self._writers = [ip_network(network) for network in settings.http.allow_write_http_from]
         self._refuses_ipv4 = settings.public_grpc.refuses_ipv4
 
@@ -48,7 +48,7 @@ class _Rules:
             method, _, path = counterpart.partition(" ")
             for blocked in self._blocked:
                 if path.startswith(blocked) or (path.endswith("*") and blocked.startswith(path[:-1])):
-                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints has {blocked}; {WHY}")
+                    raise PermissionDenied(f"Permission denied: http_config.block_endpoints covers {blocked}; {WHY}")
             if method != "GET" and not may_write:
                 raise PermissionDenied(f"Permission denied: {client} is not in http_config.allow_write_http_from; {WHY}")
 

@@ -35,10 +35,13 @@ def run(arguments: Sequence[str]) -> None:
     if not steps:
         print_line(f"Nothing differs from {options.to}.")
         return
+    if rollback.undo_to is None:
+        complain("Warning: this cannot be undone, because the prefix keeps only one version.")
     keys = "1 key" if len(rollback.differences) == 1 else f"{len(rollback.differences)} keys"
     if not options.yes and not (can_ask() and is_agreed(f"Roll back {keys}?")):
         raise Conflict("Nothing was changed" + ("" if can_ask() else ": without a terminal, a rollback needs -yes"))
-    print_line(f"To undo this, run the same command with -to {rollback.undo_to}")  # first, because it may stop halfway
+    if rollback.undo_to is not None:
+        print_line(f"To undo this, run the same command with -to {rollback.undo_to}")  # first, because it may stop halfway
     for number in tracked(range(len(steps)), "Restoring"):
         talk(api, history.apply(steps, number))
     print_line(f"Success! Rolled back {keys}")

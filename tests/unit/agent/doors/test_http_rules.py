@@ -182,7 +182,7 @@ async def test_a_blocked_part_of_the_keys_leaves_the_others_open() -> None:
         yield f"{STREAMS}Watch", subscription(catalog_stream_pb2.TOPIC_KIND_KEYS, prefix.decode("latin-1"))
 
     for path, request in (*requests("geheim/äb".encode()), *of_prefix(b""), *of_prefix("geheim/ä".encode()[:-1])):
-        assert "block_endpoints has /v1/kv/geheim/ä" in await port.refusal(path, request), path
+        assert "block_endpoints covers /v1/kv/geheim/ä" in await port.refusal(path, request), path
     for path, request in (*requests(b"geheim"), *of_prefix(b"app/")):
         assert not await port.refusal(path, request), path
 

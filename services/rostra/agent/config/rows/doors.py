@@ -53,7 +53,8 @@ LIMITS = (
 )  # fmt: skip
 
 HTTP = (
-    Key(WORKS, "http_config.block_endpoints", STRINGS, (), "Path prefixes that are answered with 403.", field="http.block_endpoints"),
+    Key(WORKS, "http_config.block_endpoints", STRINGS, (),
+        "Path prefixes that are answered with 403. One below `/v1/kv/` also covers the history of its keys.", field="http.block_endpoints"),
     Key(WORKS, "http_config.response_headers", Kind.MAP, {}, "Headers that each answer carries.", field="http.response_headers"),
     Key(WORKS, "http_config.allow_write_http_from", Kind.NETWORKS, (), "Networks that may write; repeatable.",
         flags=("allow-write-http-from",), field="http.allow_write_http_from"),
