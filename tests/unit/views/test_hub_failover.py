@@ -15,6 +15,7 @@ from rostra.common.model.topics import NODES, SERVICES
 from rostra.errors import NoServers
 from rostra.views.hub import Hub
 from rostra.views.limits import HubLimits
+from rostra.views.metrics import MOVES
 from rostra.views.upstreams import Upstream
 from tests.support.virtual_time import skip
 from tests.support.waiting import until
@@ -159,9 +160,11 @@ async def test_who_waits_for_a_catalog_that_hangs_has_the_answer_of_another(worl
     first, second = world.serving(), world.other()
     first.silent = True
     first.barrier_gate.clear()
+    moves = MOVES.labels("silent")._value
+    before = moves.get()
     async with asyncio.timeout(LONG_BEFORE_S):
         await hub.read([NODES], DEFAULT)
-    assert second.watched
+    assert (bool(second.watched), moves.get() > before) == (True, True)
 
 
 async def test_a_write_that_a_hanging_catalog_took_is_done_by_another_and_once(world: World) -> None:

@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
+from rostra.catalog import metrics
 from rostra.catalog.admission.secrets import SecretsKeeper
 from rostra.catalog.cluster.absences import REJOIN_S
 from rostra.catalog.serving.access_control import AccessSettings
@@ -76,6 +77,10 @@ async def join(world: World, name: str = "a", *, server: bool = False, node_id: 
     await asyncio.sleep(SOON_S)
     assert seen(world, name) == (node_id, HOST, "passing")
     return joined
+
+
+def ended(reason: str) -> float:
+    return metrics.ENDED_MEMBERS.labels(reason)._value.get()
 
 
 def seen(world: World, name: str = "a") -> tuple[str, str, str] | None:
@@ -185,7 +190,9 @@ async def test_a_removal_names_or_revokes_a_valid_invitation_and_may_be_repeated
         assert (listed.name, listed.is_server, listed.address, listed.state, own.is_server) == ("a", False, HOST, "alive", True)
         assert bool(listed.renewed_ns) == (world.role.driver.state.store.access.heritage is not None)
         named = "" if max_uses else listed.invitation_id
+        before = ended("removed")
         done = await world.access.remove_node("A", revoke_invitation=revokes)
+        assert ended("removed") == before + 1
         assert done == NodeRemoval(True, False, named, revokes and bool(named), ("pay",))
         assert (seen(world), token_of(world, "a"), forced) == (None, None, ["a"])
         assert (listed.invitation_id in world.role.driver.state.store.access.tokens) != done.is_revoked
@@ -244,6 +251,8 @@ async def test_a_client_ends_when_it_has_not_reported_for_its_lifetime_in_the_ti
 
         reports = token_of(world, "reports")
         await world.role.writes.write(NoteMember(reports.accessor_id, reports.create_index, reports.membership))
+        before = ended("expired")
         await log_runs_on(world, DAY_NS)
+        assert ended("expired") == before + 2
         assert [each.name for each in await world.access.admitted_nodes()] == ["n1", "reports", "server"]
         assert (seen(world, "silent"), seen(world, "old")) == (None, None)

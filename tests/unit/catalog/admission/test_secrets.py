@@ -7,8 +7,10 @@ from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
+from prometheus_client import REGISTRY
 
 from rostra.agent.admission.keys import new_authority
+from rostra.catalog.admission import admissions
 from rostra.catalog.admission import secrets as keeper
 from rostra.catalog.admission.reports import Reports
 from rostra.catalog.admission.steps import MAX_KEYS, followers_of, next_step, with_new_key, with_single_step
@@ -36,10 +38,12 @@ HAS_ALL, HAS_NOTHING = Follower("a", has_keys=True, has_authority=True), Followe
 @pytest.fixture
 async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
     monkeypatch.setattr(keeper, "LOOK_S", 0.01)
+    monkeypatch.setattr(admissions, "TRY_AGAIN_S", 0.01)
     world = await start(AccessSettings(check_rules=check_rules), replace(ADMISSION, heritage=lambda: FIRST))
     Servers(world, IDENTITY.name)
     await world.show_issuer()
-    await world.until(lambda: world.role.driver.state.store.access.heritage is not None)
+    access = world.role.driver.state.store.access
+    await world.until(lambda: access.heritage and access.member(IDENTITY.name).membership)  # written later, it could replace a report
     yield world
     await stop(world.task)
 
@@ -47,6 +51,10 @@ async def world(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[World]:
 def reports(world: World) -> Reports:
     assert world.role.reports is not None
     return world.role.reports
+
+
+def shown() -> list[float | None]:
+    return [REGISTRY.get_sample_value(f"rostra_secrets_{name}") for name in ("epoch", "waiting_nodes")]
 
 
 async def admitted(world: World, name: str, address: str = "10.0.0.7", **tags: str) -> str:
@@ -69,12 +77,14 @@ async def test_a_change_waits_for_each_report_and_says_so(world: World, monkeypa
     _, new = (await client.begin(SecretKind.GOSSIP_KEY)).gossip_keys
     for epoch, keys in ((3, (OLD, new)), (4, (new, OLD)), (5, (new,))):
         await world.until(lambda epoch=epoch: reports(world).secrets().epoch == epoch and bool(troubles.present()))
+        await world.until(lambda epoch=epoch: shown() == [epoch, 2])
         status = await client.status()
         assert (status.gossip_keys, status.authority_step) == (keys, int(epoch == 3))
         assert "web" in [each.name for each in status.followers if not each.has_keys]
         for name, token in ((IDENTITY.name, ADMISSION.own_secret), ("web", secret)):
             await reports(world).take(name, token, Membership(epoch=epoch, fetches_keys=True), is_signed=True)
     await world.until(lambda: not troubles.present())
+    assert shown() == [5, 0]
     assert (reports(world).secrets().authority_key == FIRST.authority_key, world.gossip.tags["epoch"]) == (False, "5")
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
+from prometheus_client import REGISTRY
 
 from rostra.catalog.kv.versions import fill_page
 from rostra.catalog.store import key_history
@@ -23,6 +24,7 @@ from rostra.common.rpc.caller import acting_for
 from rostra.errors import BadRequest, Conflict, PermissionDenied
 from rostra.v1 import common_pb2
 from rostra.v1 import keys_pb2 as pb
+from tests.support.virtual_time import in_virtual_time
 from tests.support.work import counted_lines
 
 from .. import guarded
@@ -250,6 +252,18 @@ def test_whatever_is_dropped_an_answer_is_true_and_servers_agree(seed: int, monk
             assert found == [each for each in states[index] if each[0] == key or (is_prefix and each[0].startswith(key))]
             answered += 1
     assert answered > 50
+
+
+@in_virtual_time
+async def test_metrics_show_how_full_the_history_is(tmp_path: Path) -> None:
+    world = await guarded.start(guarded.settings(tmp_path))
+    try:
+        for command in (HistoryChange(ENABLE, b"", 20), op("set", b"a", bytes(5000)), op("set", b"a", b"")):
+            await world.role.writes.write(command)
+        await world.until(lambda: REGISTRY.get_sample_value("rostra_catalog_key_versions_count") == 2)
+        assert 5000 < REGISTRY.get_sample_value("rostra_catalog_key_history_bytes") < 10_000
+    finally:
+        await stop(world.task)
 
 
 async def test_a_token_sees_and_purges_only_its_keys(tmp_path: Path) -> None:

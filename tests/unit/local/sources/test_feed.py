@@ -227,7 +227,9 @@ async def test_a_silent_source_keeps_its_instances_and_after_a_minute_they_are_w
         await asyncio.sleep(2)
         assert (life.statuses, present()) == ({"box:a": WARNING, "box:b": CRITICAL}, {"source_silent": "The engine is off."})
         assert life.cluster.catalog.checks["box:a"].output == "The status is not known. The engine is off."
+        assert REGISTRY.get_sample_value("rostra_local_source_up", {"source": "boxes"}) == 0
         await life.deliver(box("a"))
+        assert REGISTRY.get_sample_value("rostra_local_source_up", {"source": "boxes"}) == 1
         assert (life.statuses, present()) == ({"box:a": PASSING}, {})
 
 
