@@ -6,8 +6,8 @@ catalog stays small, and whatever grows is a cache or a leak. In the first third
 tables that have a fixed size, such as the remembered outcomes, deletions and changes.
 
 The rule: a process is flat if its median in the last quarter of the run exceeds that in the third quarter by at most 3 MB of anonymous
-resident memory, 3 descriptors and 3 threads. The exit code is 0 only if all processes are flat. Some caches forget after 15 minutes, so a
-run of less than half an hour may fail.
+resident memory, 3 descriptors and 3 threads. The exit code is 0 only if all processes are flat. Some caches forget after 20 minutes, so a
+run of less than 40 minutes may fail.
 
 A failed request is repeated and counted. A busy machine makes the run longer, but it has the same number of names.
 """

@@ -132,6 +132,7 @@ def test_a_cluster_by_hand_moves_in_while_another_server_than_the_first_leads(tm
         old = site.machine("old").start("-server", "-bootstrap")
         eventually(lambda: old.api.put("/v1/kv/motto", "hello").is_success, SOON_S)
         offer(old, "web")
+        eventually(lambda: "serfHealth" in old.api.get("/v1/health/node/old").text, SOON_S, "a backup shows it as an agent's node")
         old.cli("snapshot", "save", str(tmp_path / "open.snap"))
         old.kill()
         old.start("-server", "-bootstrap", '-hcl=acl { enabled = true, default_policy = "deny" }')
