@@ -85,6 +85,18 @@ def test_a_restore_has_the_bytes_and_flags_and_overwrites_nothing_unseen(visitor
     assert (stored.value("shop/a//b?"), stored.flags("shop/a//b?")) == (b"\xff\0", flags)
 
 
+def test_a_button_stays_what_it_is_when_the_rights_bring_another(visitor: Visitor) -> None:
+    use(visitor, MANAGEMENT)
+    page, held = visitor.page, []
+    page.route("**/v1/internal/acl/authorize*", held.append)
+    visitor.open("dc1/kv/shop/")
+    deleted = page.get_by_role("button", name="Deleted keys")
+    deleted.focus()
+    page.unroute("**/v1/internal/acl/authorize*")  # lets the held requests go on
+    expect(page.get_by_role("button", name="New key")).to_be_visible()
+    expect(deleted).to_be_focused()
+
+
 def test_a_deleted_key_is_found_from_its_folder_and_comes_back(visitor: Visitor, stored: Stored) -> None:
     use(visitor, MANAGEMENT)
     page = visitor.page

@@ -61,7 +61,7 @@ function maintenance(page, { isOn, node, id, loss }) {
       field: isOn ? undefined : t("act.reason"),
       write: (reason) => write("PUT", maintenancePath(page, node, id, { enable: String(!isOn), reason })),
     });
-  return change(t(isOn ? "act.end_maintenance" : "act.maintenance"), begin, { disabled: loss === undefined });
+  return change(t(isOn ? "act.end_maintenance" : "act.maintenance"), begin, { key: "maintenance", disabled: loss === undefined });
 }
 
 /** Removes an instance: from its agent, or from the catalog if its node has none. @param {Page} page @param {any} instance */

@@ -34,9 +34,10 @@ export class Conflict extends Error {}
 
 /**
  * A button that begins a write. It is not there if the console is read-only. What goes wrong before the review is told in a dialog.
+ * It appears when the rights are known. Without a key, it would then take over the element of a button that somebody is about to press.
  * @param {string} words @param {() => unknown} begin @param {Record<string, any>} [props]
  */
-export const change = (words, begin, props) => !agent.read_only && button(words, begin, props);
+export const change = (words, begin, props) => !agent.read_only && button(words, begin, { key: words, ...props });
 
 /** A button that tells what goes wrong. @param {string} words @param {() => unknown} begin @param {Record<string, any>} [props] */
 export function button(words, begin, props) {
