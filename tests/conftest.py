@@ -1,10 +1,12 @@
 """What all tests share: the two sets, the rule about real peers, and how hypothesis draws examples.
 
 ``pytest`` alone runs the short set. ``pytest -m long`` runs the others, and a path on the command line runs all tests below it.
+``pytest -m guard`` runs the simulations, property tests and fault tests of both sets.
 
 A test marked ``interop`` needs programs that are not ours: ``@pytest.mark.interop("consul", "dig")`` names them, or the test asks
 with the fixture ``require``. Where one is missing the test is skipped and says which. With ``REQUIRE_REAL_PEERS=1``, as in CI after
-the peers have been installed, no interop test may be skipped, for whatever reason. ``REQUIRE_BROWSER=1`` is the same for ``browser``.
+the peers have been installed, no interop test may be skipped, for whatever reason. ``REQUIRE_BROWSER=1`` is the same for ``browser``,
+and ``REQUIRE_GUARDS=1`` for ``guard``.
 """
 
 from __future__ import annotations
@@ -15,7 +17,6 @@ import re
 import shutil
 import signal
 import sys
-import time
 from collections.abc import Callable, Generator
 from pathlib import Path
 
@@ -39,7 +40,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
 TESTS = Path(__file__).parent
-REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER"}
+REQUIRE = {"interop": "REQUIRE_REAL_PEERS", "browser": "REQUIRE_BROWSER", "guard": "REQUIRE_GUARDS"}
 """By marker, the variable that makes a skipped test fail."""
 
 LONG = (
@@ -61,30 +62,37 @@ SHORT = (
     "process/gossip/test_wan.py", "process/local/test_at_once.py", "process/tls/test_role_doors.py",
 )  # fmt: skip
 """The exceptions: real agents for each subject. They need only the group ``test``, take seconds, and do not depend on the load."""
+GUARDS = (
+    "process/faults", "process/etcd/test_faults.py", "process/consensus/test_chaos.py", "process/consensus/test_power_cut.py",
+    "process/keys/test_keys.py", "simulation", "fuzz", "unit/consensus/etcd/test_simulation.py", "unit/views/test_hub_property.py",
+    "unit/gateway/server/test_fuzz.py",
+)  # fmt: skip
+"""Folders and files whose tests get the marker ``guard``. So does each property test. CI runs them first, and never a second time."""
 BY_HAND = TESTS / "deployment"
 """This folder is in neither set. Its tests run only if the command line names it."""
 MARKED = re.compile(r"mark\.(long|interop)|hypothesis")
 """A file that is not in ``LONG`` has long tests only if its text has this."""
+ONLY_LONG = ("long", "long and not guard")
+"""The values of ``-m`` that need no file of the short set."""
 PATIENCE = 2
 """The factor for the timeouts of long tests. They only end a hang, and in CI a test can take ten times as long as alone."""
 
 SLOW = (
-    "process/admission/test_year.py", "interop/migration/test_there_and_back.py",
+    "process/faults/test_faults.py", "process/admission/test_year.py", "interop/migration/test_there_and_back.py",
     "process/test_pages.py", "browser/", "process/gateway/test_schemathesis.py", "process/cluster/test_membership.py",
-    "interop/gossip/test_every_kind.py", "process/faults/test_faults.py", "process/deploy/test_addresses.py",
+    "interop/gossip/test_every_kind.py", "process/deploy/test_addresses.py",
     "process/cluster/test_partition_of_three.py", "interop/stack/test_nomad.py", "interop/stack/test_vault.py",
     "process/admission/test_life.py", "process/faults/test_moved.py",
 )  # fmt: skip
 """Files that take over a minute, and one folder, the longest first."""
 ONE_PROCESS = "tests/browser"
 """One process of pytest-xdist runs the whole folder: to start a browser takes longer than most tests with it."""
-LAST = ("simulation/", "interop/provisioning/", "interop/patroni/", "fuzz/", "unit/")
-"""These run after the others. Their long tests are left out from the time in ``TESTS_END_AT`` on, so that CI ends in time."""
-NO_TIME = "no time is left for it"
+ONE_BY_ONE = "tests/process/faults/test_faults.py"
+"""Each test of this file takes minutes and shares nothing with the others, so any process of pytest-xdist may run it."""
 
 
-def is_listed(path: Path) -> bool:
-    return any(path.is_relative_to(TESTS / name) for name in LONG)
+def is_listed(path: Path, names: tuple[str, ...] = LONG) -> bool:
+    return any(path.is_relative_to(TESTS / name) for name in names)
 
 
 def is_long(path: Path) -> bool:
@@ -96,6 +104,10 @@ def may_have_long_tests(path: Path) -> bool:
     return is_listed(path) or MARKED.search(path.read_text()) is not None
 
 
+def may_have_guards(path: Path) -> bool:
+    return is_listed(path, GUARDS) or "hypothesis" in path.read_text()
+
+
 def wants_short_set(config: pytest.Config) -> bool:
     return not config.option.file_or_dir and not config.option.markexpr
 
@@ -105,8 +117,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     long set does not import short files, which would take each process ten seconds."""
     if collection_path == BY_HAND:
         return True
-    if config.option.markexpr == "long" and collection_path.match("test_*.py"):
+    if config.option.markexpr in ONLY_LONG and collection_path.match("test_*.py"):
         return None if may_have_long_tests(collection_path) else True
+    if config.option.markexpr == "guard" and collection_path.match("test_*.py"):
+        return None if may_have_guards(collection_path) else True
     return True if wants_short_set(config) and is_long(collection_path) else None
 
 
@@ -136,13 +150,15 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: object) -> object:
-    """With ``--dist loadfile``, ``ONE_PROCESS`` is given away like a file."""
+    """With ``--dist loadfile``, ``ONE_PROCESS`` is given away like a file, and so is each test of ``ONE_BY_ONE``."""
     if config.getvalue("dist") != "loadfile":
         return None
     from xdist.scheduler import LoadFileScheduling
 
     class Scheduling(LoadFileScheduling):
         def _split_scope(self, nodeid: str) -> str:
+            if nodeid.startswith(f"{ONE_BY_ONE}::"):
+                return nodeid
             return ONE_PROCESS if nodeid.startswith(f"{ONE_PROCESS}/") else super()._split_scope(nodeid)
 
     return Scheduling(config, log)
@@ -174,11 +190,18 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, p
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Marks the long tests, before ``-m`` chooses."""
-    long_files = set(filter(is_long, {item.path for item in items}))
+    """Marks the long tests and the guards, before ``-m`` chooses."""
+    files = {item.path for item in items}
+    long_files = set(filter(is_long, files))
+    guard_files = {path for path in files if is_listed(path, GUARDS)}
     for item in items:
-        if item.path in long_files or item.get_closest_marker("interop") or is_hypothesis_test(getattr(item, "obj", None)):
+        is_property_test = is_hypothesis_test(getattr(item, "obj", None))
+        if item.path in long_files or item.get_closest_marker("interop") or is_property_test:
             item.add_marker("long")
+        if item.path in guard_files or is_property_test:
+            item.add_marker("guard")
+    if lost := [str(path) for path in {item.path for item in items if item.get_closest_marker("guard")} if not may_have_guards(path)]:
+        raise pytest.UsageError(f"-m guard would miss the guards of {lost}: add them to GUARDS")
     long_items = [item for item in items if item.get_closest_marker("long")]
     if lost := [str(path) for path in {item.path for item in long_items} if not may_have_long_tests(path)]:
         raise pytest.UsageError(f"-m long would miss the long tests of {lost}: give them pytest.mark.long")
@@ -192,17 +215,15 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def sort_for_workers(items: list[pytest.Item]) -> None:
-    """The order in which the processes of pytest-xdist take files: ``SLOW`` first, so that none works alone at the end, and ``LAST``."""
+    """The order in which the processes of pytest-xdist take files: ``SLOW`` first, so that none works alone at the end."""
     names = {path: path.relative_to(TESTS).as_posix() for path in sorted({item.path for item in items})}
-    slow, last = ([path for start in starts for path, name in names.items() if name.startswith(start)] for starts in (SLOW, LAST))
-    others = [path for path in names if path not in slow and path not in last]
-    order = {path: number for number, path in enumerate((*slow, *others, *last))}
+    slow = [path for start in SLOW for path, name in names.items() if name.startswith(start)]
+    others = [path for path in names if path not in slow]
+    order = {path: number for number, path in enumerate((*slow, *others))}
     items.sort(key=lambda item: order[item.path])
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    if time.time() > float(os.environ.get("TESTS_END_AT", "inf")) and item.path.relative_to(TESTS).as_posix().startswith(LAST):
-        pytest.skip(NO_TIME)
     for mark in item.iter_markers("interop"):
         require_programs(*mark.args)
 
@@ -214,7 +235,6 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
     for marker, variable in REQUIRE.items():
         if report.skipped and item.get_closest_marker(marker) is not None and os.environ.get(variable, "") not in ("", "0"):
             reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else str(report.longrepr)
-            if NO_TIME not in reason:
-                report.outcome = "failed"
-                report.longrepr = f"skipped although {variable} is set: {reason}"
+            report.outcome = "failed"
+            report.longrepr = f"skipped although {variable} is set: {reason}"
     return report

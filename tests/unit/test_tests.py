@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.conftest import LONG, SHORT, TESTS, is_long
+from tests.conftest import GUARDS, LONG, SHORT, TESTS, is_long
 
 VIRTUAL = re.compile(r"virtual_time import .*\b(run|in_virtual_time)\b|import virtual_time|virtual_agent import")
 """A file with such an import runs on a virtual clock. There, a sleep takes no time, and each duration is exact."""
@@ -71,7 +71,7 @@ def test_the_rules_find_what_they_forbid() -> None:
 
 
 def test_every_listed_path_exists() -> None:
-    assert [name for name in (*LONG, *SHORT, *MAY_SLEEP, *MAY_MEASURE) if not (TESTS / name).exists()] == []
+    assert [name for name in (*LONG, *SHORT, *GUARDS, *MAY_SLEEP, *MAY_MEASURE) if not (TESTS / name).exists()] == []
 
 
 @pytest.mark.parametrize(
