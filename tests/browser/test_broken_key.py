@@ -17,7 +17,7 @@ from ..interop.backup.test_consuls_file import ask, consul_snapshot
 from ..interop.grpc_programs.programs import go_program, pointed, running
 from ..process.admission.machines import SOON_S, Machine, Site, site_in
 from ..process.admission.test_init import init, token_in
-from ..process.deploy.previous import NoHistory, last_version, prepared_version
+from ..process.deploy.previous import NoHistory, prepared_version, third_version
 from .conftest import HOST, visiting
 from .people import admit_operators, as_stranger, log_in, secret_of, token_of
 from .test_access import create
@@ -30,9 +30,9 @@ OPERATORS = {name: {"email": f"{name}@example.org", "groups": ["ops"]} for name 
 
 @pytest.fixture
 def site(tmp_path: Path) -> Iterator[Site]:
-    """From ``rostra init``: a server, a client with the console, and a client of the released version."""
+    """From ``rostra init``: a server, a client with the console, and a client of 0.3."""
     try:
-        released = prepared_version(last_version())
+        released = prepared_version(third_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     with site_in(tmp_path, "-retry-interval=1s") as site:

@@ -122,10 +122,10 @@ def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
 @with_image
 def test_the_volumes_of_an_open_cluster_are_left_alone_and_its_backup_moves() -> None:
     file = image.DOCKER / "compose.yaml"
-    released = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["released"]
+    released = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["rostra"]["third_released"]
     shown = subprocess.run(["git", "show", f"{released}:deploy/docker/compose.yaml"], cwd=ROOT, capture_output=True, text=True, check=False)
-    if shown.returncode != 0 or "-init-from" in shown.stdout:
-        pytest.skip("needs git's history, with a release whose cluster is open")
+    if shown.returncode != 0:
+        pytest.skip("needs git's history")
     with machine_with(image.archive()) as machine:
         old = machine.folder / "old.yaml"
         old.write_text(re.sub(r"image: \S+", f"image: {image.NAME}", shown.stdout))

@@ -24,7 +24,7 @@ from tests.support.waiting import eventually
 
 from ...browser.chromium import chromium, find_browser
 from ...process.access.guarded import ROOT, SETTINGS, Guarded, ask, wait_for_agents
-from ...process.deploy.previous import NoHistory, last_version, prepared_version
+from ...process.deploy.previous import NoHistory, prepared_version, third_version
 from ...process.deploy.test_way_back import replace
 from ...process.harness.http import index_of
 from ...process.harness.program import prepared_rostra, this_rostra
@@ -77,7 +77,7 @@ class Company:
 @pytest.fixture(scope="module")
 def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
     try:
-        old = prepared_version(last_version())
+        old = prepared_version(third_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     port = free_port()
@@ -96,7 +96,7 @@ def company(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Company]:
             yield found
 
 
-def test_the_type_is_refused_while_a_server_has_the_last_release(company: Company) -> None:
+def test_the_type_is_refused_while_a_server_has_version_0_3(company: Company) -> None:
     new, old = company.before_upgrade
     assert (new.status_code, "level 4" in new.text) == (501, True), new.text
     assert (old.status_code, "Type should be one of" in old.text) == (500, True), old.text

@@ -12,7 +12,7 @@ from rostra.common.model.admission import node_accessor
 from tests.process.harness.deployment import ROLES
 from tests.support.waiting import eventually
 
-from ..deploy.previous import NoHistory, last_version, prepared_version
+from ..deploy.previous import NoHistory, prepared_version, third_version
 from .machines import SOON_S, Machine, site_in
 
 IMPATIENT = '-hcl=performance { rpc_hold_timeout = "2s" }'
@@ -51,9 +51,9 @@ def test_a_removed_client_is_not_served_with_any_token_and_gets_no_key(tmp_path:
         assert OTHER not in keyring(server)
 
 
-def test_a_client_of_the_released_version_gets_keys_and_passes_none_on(tmp_path: Path) -> None:
+def test_a_client_of_version_0_3_gets_keys_and_passes_none_on(tmp_path: Path) -> None:
     try:
-        released = prepared_version(last_version())
+        released = prepared_version(third_version())
     except NoHistory as error:
         pytest.skip(str(error))
     with site_in(tmp_path) as site:

@@ -11,7 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.deploy.previous import NoHistory, prepared_version, third_version
 from tests.process.harness.lan import reason_against
 from tests.process.harness.program import prepared_rostra
 from tests.support.waiting import eventually
@@ -53,10 +53,10 @@ def test_a_cluster_of_rostra_init_lives_through_its_first_year(town: Town) -> No
     live_through_the_year(town, invitation, server_flags(*OLD, *NEW))
 
 
-def test_a_cluster_of_the_released_version_is_upgraded_and_does_the_same(town: Town) -> None:
+def test_a_cluster_of_version_0_3_is_upgraded_and_does_the_same(town: Town) -> None:
     """``web`` and ``stolen`` keep the old version. Such a client gets a new authority only when it renews, so it does that often."""
     try:
-        old = prepared_version(last_version())
+        old = prepared_version(third_version())
     except NoHistory as error:
         pytest.skip(str(error))
     town.flags = ['-hcl=certificate_lifetime = "60s"']

@@ -13,7 +13,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
-from ..deploy.previous import ROOT, NoHistory, last_version, program_of
+from ..deploy.previous import ROOT, NoHistory, program_of, third_version
 from ..tls.pki import Pki
 from .fleet import AGENTS, Fleet
 from .recorder import ACTIVE, IDLE, Recorder, recording
@@ -110,13 +110,13 @@ async def test_real_and_simulated_agents_send_the_same_and_then_nothing_unless_t
     assert kinds["whole"] - BY_CHANCE == kinds[simulated] - BY_CHANCE
 
 
-def test_an_agent_finds_other_datacenters_through_a_server_of_the_last_release(tmp_path: Path) -> None:
+def test_an_agent_finds_other_datacenters_through_a_server_of_version_0_3(tmp_path: Path) -> None:
     one = Fleet(tmp_path, AGENTS, block=BLOCK + 2, servers=1)
     two = Fleet(tmp_path, AGENTS, block=BLOCK + 3, servers=1, datacenter="dc2")
     client, far = one.add_client("c1"), two.servers[0]
     with two.running():
         try:
-            one.servers[0].program = program_of(last_version(), tmp_path / "old")
+            one.servers[0].program = program_of(third_version(), tmp_path / "old")
         except NoHistory as reason:
             pytest.skip(str(reason))
         with one.running():

@@ -33,6 +33,11 @@ def last_version() -> str:
     return _commit("released")
 
 
+def third_version() -> str:
+    """The commit of 0.3.0. Raises ``NoHistory`` if this repository does not have it."""
+    return _commit("third_released")
+
+
 def second_version() -> str:
     """The commit of 0.2.0. Raises ``NoHistory`` if this repository does not have it."""
     return _commit("second_released")

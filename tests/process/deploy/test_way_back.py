@@ -1,4 +1,4 @@
-"""A cluster of the last release is upgraded on its data folders, does its daily work, and goes back. Backups pass both ways."""
+"""A cluster of a recent release is upgraded on its data folders, does its daily work, and goes back. Backups pass both ways."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.waiting import eventually
 
 from ..cluster.fleet import AGENTS, Fleet, Node
 from ..harness.program import Program, prepared_rostra
-from .previous import NoHistory, last_version, prepared_version
+from .previous import NoHistory, last_version, prepared_version, third_version
 
 pytestmark = pytest.mark.process
 
@@ -44,9 +44,10 @@ def work(fleet: Fleet, client: Node, stage: str) -> None:
         eventually(lambda at=server: {stage, "passing-by"} & at.api.get("/v1/catalog/services?stale").json().keys() == {stage}, SOON_S)
 
 
-def test_there_and_back(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", [third_version, last_version])
+def test_there_and_back(tmp_path: Path, version) -> None:
     try:
-        old, new = prepared_version(last_version()), prepared_rostra()
+        old, new = prepared_version(version()), prepared_rostra()
     except NoHistory as reason:
         pytest.skip(str(reason))
     fleet = Fleet(tmp_path, AGENTS, block=233)

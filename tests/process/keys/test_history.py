@@ -15,7 +15,7 @@ from tests.support.waiting import eventually
 
 from ..consensus.servers import Server, Servers, started
 from ..consensus.test_versions import roll
-from ..deploy.previous import NoHistory, last_version, prepared_version
+from ..deploy.previous import NoHistory, prepared_version, third_version
 from ..harness import etcd
 from ..harness.deployment import Deployment
 from ..harness.http import Api, index_of
@@ -125,7 +125,7 @@ def use_through_an_old_client(servers: Servers, old: Program, folder: Path) -> N
 
 def test_servers_agree_after_an_upgrade_kills_a_snapshot_and_a_restore(tmp_path: Path) -> None:
     try:
-        old = prepared_version(last_version())
+        old = prepared_version(third_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     servers = Servers(tmp_path, 3, [SNAPSHOTS], network=NETWORK)

@@ -19,7 +19,7 @@ import pytest
 from rostra.cli.main import main
 from rostra.client import BadSetting, Client, Conflict, sync
 
-from ..deploy.previous import NoHistory, last_version, prepared_version
+from ..deploy.previous import NoHistory, prepared_version, third_version
 from ..harness.deployment import Deployment, dev_agent
 
 pytestmark = pytest.mark.process
@@ -318,10 +318,10 @@ async def test_the_async_client_takes_indexes_and_times(closed: Deployment, kv: 
             await client.keys.rollback("c/a", to=None)
 
 
-def test_an_agent_of_the_released_version_is_not_taken_for_an_empty_history(kv: Kv, tmp_path: Path) -> None:
+def test_an_agent_of_version_0_3_is_not_taken_for_an_empty_history(kv: Kv, tmp_path: Path) -> None:
     old = dev_agent(tmp_path)
     try:
-        old.program = prepared_version(last_version())
+        old.program = prepared_version(third_version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     try:

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from ..deploy.previous import ROOT, NoHistory, last_version, program_of, second_version
+from ..deploy.previous import ROOT, NoHistory, last_version, program_of, second_version, third_version
 
 pytest_plugins = ["pytester"]
 pytestmark = pytest.mark.process
@@ -69,7 +69,7 @@ def test_the_servers_of_the_guide_and_the_examples(rostra_agent, start):
 """
 
 
-@pytest.fixture(scope="module", params=[second_version, last_version])
+@pytest.fixture(scope="module", params=[second_version, third_version, last_version])
 def version(request: pytest.FixtureRequest) -> str:
     try:
         return request.param()
@@ -117,4 +117,4 @@ def test_the_released_guide_and_examples_run(version: str, project: pytest.Pytes
             project.makepyfile(**{Path(path).stem: git("show", f"{version}:{path}")})
     project.makepyfile(test_example=git("show", f"{version}:examples/testing/test_shop.py"), test_scripts=SCRIPTS)
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    project.runpytest_subprocess().assert_outcomes(passed=10 if version == last_version() else 9)
+    project.runpytest_subprocess().assert_outcomes(passed=9 if version == second_version() else 10)
