@@ -27,6 +27,7 @@ ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
 BACKUP_STARTS: Final = (b"\x1f\x8b", b"age-encryption.org/")
 """Of gzip, and of a sealed file."""
+NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
 
 
 class Admitted(NamedTuple):
@@ -61,8 +62,13 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         invite = file.invite(for_servers=True)
     if papers is None and values["init"] and not values["server"]:
         diagnostics.problem(merged.origin("init"), "init is for the first server: add -server")
+    on_etcd = values["consensus_engine"] == "etcd"
+    if papers is None and on_etcd and values["init"] and not values["init_from"]:
+        diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
     fixed = _fixed(papers, invite, folder)
-    if (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
+    if on_etcd:
+        del fixed["bootstrap"], fixed["bootstrap_expect"]  # ``settle_etcd`` warns that they have no effect
+    elif (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():
         _fix(merged, path, value, diagnostics)
@@ -73,7 +79,8 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         diagnostics.problem(merged.origin("primary_datacenter"), "a cluster with -init and -invite has one datacenter")
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
     if papers is None:
-        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
+        may_be_alone = values["bootstrap_expect"] == 1 or (on_etcd and file is not None)
+        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or may_be_alone):
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"])
     extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
@@ -102,7 +109,6 @@ def _fixed(papers: Papers | None, invite: Invite | None, folder: AdmissionFolder
         "disable_keyring_file": False,
         "bootstrap": False,
         "bootstrap_expect": 0,
-        "consensus_engine": "raft",
     }
     if papers is not None:
         return fixed | {"server": papers.is_server, "node_name": papers.node, "datacenter": papers.datacenter, "domain": papers.domain}

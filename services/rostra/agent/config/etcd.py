@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
 from typing import Final
 
 from rostra.agent.config.merged import Merged
@@ -26,12 +27,14 @@ def is_on_etcd(merged: Merged) -> bool:
     return merged.values["consensus_engine"] == "etcd" and "consensus" in merged.values["roles"]
 
 
-def settle_etcd(merged: Merged, diagnostics: Diagnostics) -> None:
-    """Checks the settings in a process with the consensus role. Other processes do not use them."""
+def settle_etcd(merged: Merged, diagnostics: Diagnostics, *, is_admitted: bool) -> None:
+    """Checks the settings in the processes that use them: the one with consensus, and on an admitted server the one with gossip, which
+    reads the secrets from the log."""
     given = [path for path in merged.values if path.startswith("etcd.") and merged.values[path]]
-    if "consensus" not in merged.values["roles"]:
+    roles = merged.values["roles"]
+    if not ("consensus" in roles or (is_admitted and merged.values["server"] and "gossip" in roles)):
         return
-    if not is_on_etcd(merged):
+    if merged.values["consensus_engine"] != "etcd":
         if given and "consensus_engine" not in diagnostics.bad_paths:
             diagnostics.problem(merged.origin(given[0]), f"{given[0]} is for a log on etcd: add -consensus-engine=etcd")
         return
@@ -47,8 +50,31 @@ def settle_etcd(merged: Merged, diagnostics: Diagnostics) -> None:
                 diagnostics.problem(merged.origin(f"etcd.{name}"), f"etcd.{name} needs etcd.{other} too")
     if merged.values["etcd.cert_file"] and not merged.values["etcd.ca_file"]:
         diagnostics.problem(merged.origin("etcd.cert_file"), "etcd.cert_file needs etcd.ca_file, which switches on TLS")
+    if is_admitted:
+        _require_protection(merged, diagnostics)
     if unused := [path for path in ONLY_RAFT if path in merged.given]:
         diagnostics.warn(merged.origin("consensus_engine"), f"{', '.join(unused)}: no effect, because the log is on etcd")
+
+
+def _require_protection(merged: Merged, diagnostics: Diagnostics) -> None:
+    """The log of a secure cluster has the key of its certificate authority. Only loopback may carry it without TLS and a login."""
+    values = merged.values
+    remote = [endpoint for endpoint in values["etcd.endpoints"] if not _is_loopback(endpoint)]
+    missing = [] if values["etcd.ca_file"] else ["etcd.ca_file for TLS"]
+    if not (values["etcd.user"] or values["etcd.cert_file"]):
+        missing.append("etcd.user or etcd.cert_file for a login")
+    if remote and missing:
+        reason = f"the log of a secure cluster has all its secrets, and {shown(remote[0])} is not on loopback"
+        diagnostics.problem(merged.origin("etcd.endpoints"), f"{reason}: add {', and '.join(missing)}")
+
+
+def _is_loopback(endpoint: str) -> bool:
+    """No name is resolved: it could lead elsewhere later."""
+    host = endpoint.rpartition(":")[0].strip("[]")
+    try:
+        return ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
 
 
 def _settle_endpoints(merged: Merged, diagnostics: Diagnostics) -> None:

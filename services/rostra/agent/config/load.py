@@ -133,7 +133,7 @@ def _settle(merged: Merged, role: str | None, machine: Machine, diagnostics: Dia
     """Applies the rules between settings. Returns the derived values by their path in ``Settings``."""
     admitted = settle_admission(merged, diagnostics, is_dev=is_dev)
     settle_roles(merged, role, diagnostics)
-    settle_etcd(merged, diagnostics)
+    settle_etcd(merged, diagnostics, is_admitted=admitted.founds is not None)
     settle_kubernetes(merged, diagnostics)
     settle_data_dir(merged, role, diagnostics, is_dev=is_dev)
     voters_expected = settle_server(merged, diagnostics, is_dev=is_dev, founds=admitted.founds)

@@ -130,7 +130,7 @@ def settle_server(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool, fou
     if values["leave_on_terminate"] is None:
         merged.derive("leave_on_terminate", not is_server, "default of a server" if is_server else "default of a client")
     if founds is not None:
-        return founds
+        return 1 if is_server and values["consensus_engine"] == "etcd" else founds
     if is_dev or values["bootstrap"] or is_on_etcd(merged):
         expected = 1
     has_consensus = "consensus" in values["roles"]

@@ -109,3 +109,32 @@ def test_an_invitation_may_be_saved_on_any_system(loaded: Load, tmp_path: Path, 
 def test_an_invitation_file_that_is_no_text_is_named(problems: Load, tmp_path: Path) -> None:
     (tmp_path / "file").write_bytes(b"ro\xff")
     assert f"{tmp_path}/file is not UTF-8 at byte 2" in problems(f"-data-dir={tmp_path}", f"-invite-file={tmp_path}/file")[0]
+
+
+ON_ETCD = ("-consensus-engine=etcd", "-etcd-endpoint=127.0.0.1")
+TLS, USER, CERTIFICATE = 'ca_file = "a"', 'user = "u" password_file = "p"', 'cert_file = "c" key_file = "k"'
+
+
+def test_on_etcd_a_server_needs_no_other_and_init_is_refused(loaded: Load, problems: Load, tmp_path: Path) -> None:
+    assert "run rostra init" in problems(f"-data-dir={tmp_path}", "-server", "-init", *ON_ETCD)[0]
+    found = loaded(admitted(tmp_path, is_first=False), *ON_ETCD)
+    assert (found.settings.etcd.is_on, found.settings.server.voters_expected, found.warnings) == (True, 1, ())
+    assert "bootstrap_expect: no effect" in loaded(f"-data-dir={tmp_path}", *ON_ETCD, "-bootstrap-expect=3").warnings[0]
+
+
+@pytest.mark.parametrize("role", [None, "gossip", "consensus"])
+@pytest.mark.parametrize(
+    ("block", "advice"), [("", "TLS, and etcd.user"), (USER, "add etcd.ca_file for TLS"), (TLS, "add etcd.user or etcd.cert_file")]
+)
+def test_a_remote_etcd_needs_tls_and_a_login(problems: Load, tmp_path: Path, role: str | None, block: str, advice: str) -> None:
+    (problem,) = problems(admitted(tmp_path), *ON_ETCD, "-etcd-endpoint=localhost.example", f"-hcl=etcd {{ {block} }}", role=role)
+    assert '"localhost.example:2379" is not on loopback' in problem
+    assert advice in problem
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "block"),
+    [("10.0.0.1", f"{TLS} {USER}"), ("10.0.0.1", f"{TLS} {CERTIFICATE}"), ("::1", ""), ("http://localhost:2379", ""), ("127.1.2.3", "")],
+)
+def test_an_etcd_that_is_protected_or_on_loopback_is_accepted(loaded: Load, tmp_path: Path, endpoint: str, block: str) -> None:
+    assert loaded(admitted(tmp_path), *ON_ETCD, f"-etcd-endpoint={endpoint}", f"-hcl=etcd {{ {block} }}").settings.etcd.is_on
