@@ -20,6 +20,7 @@ from rostra.common.model.topics import Topic, TopicKind
 from rostra.common.part import Part
 from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Busy, PermissionDenied, RostraError, Timeout, Unavailable
+from rostra.views.callers import TokenUnchecked
 from rostra.views.reader import Reader, Reading
 from rostra.xds import metrics
 from rostra.xds.names import Names
@@ -205,16 +206,15 @@ class Assignments(Part):
         while True:
             try:
                 return await reader.wait((topic,), lambda reading: self._state(key, topic, reading) != shared.seen, timeout_s=WAIT_S)
+            except TokenUnchecked:
+                shared.endpoints, shared.seen = None, ()  # clients keep what they have, and new ones get nothing
             except (Unavailable, Timeout, Busy):
                 pass  # clients keep what they have
             except PermissionDenied as error:
-                if not self._reader.contact.known_leader:
-                    shared.endpoints, shared.seen = None, ()  # nobody can check the token now, so new clients get nothing
-                elif key.token:
+                if key.token:
                     raise
-                else:  # the agent's token is unknown, which the client cannot mend by connecting again
-                    shared.seen = ()
-                    await _refuse(shared, key, str(error))
+                shared.seen = ()  # the agent's token is unknown, which the client cannot mend by connecting again
+                await _refuse(shared, key, str(error))
             await asyncio.sleep(RETRY_S)
 
     def _state(self, key: Key, topic: Topic, reading: Reading) -> State:

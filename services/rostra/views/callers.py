@@ -32,7 +32,15 @@ MAX_TOKENS: Final = 1024
 ASK_S: Final = 1.0
 """How long a look-up waits once a server has been missing for the hold time. Then ``down_policy`` decides."""
 TOO_OLD: Final = "Permission denied: the server is of a version without access control"
-UNREACHABLE: Final = "Permission denied: no server answers, so the token cannot be checked"
+UNREACHABLE: Final = "no server answers, so the token cannot be checked"
+
+
+class TokenUnchecked(NotServed):
+    """No server tells what a token permits, so nothing was done for it. This says nothing about the token. It is no ``PermissionDenied``,
+    because clients give up after that error, and repeat a request after this one."""
+
+    def __init__(self) -> None:
+        super().__init__(UNREACHABLE)
 
 
 class DownPolicy(enum.Enum):
@@ -106,7 +114,7 @@ class RecoveryRights(Rights):
         self.unanswered_ns = 0
 
     def see(self, topics: Sequence[Topic]) -> tuple[Topic, ...]:
-        raise PermissionDenied(UNREACHABLE if self.unanswered_ns else UNKNOWN_TOKEN)
+        raise TokenUnchecked if self.unanswered_ns else PermissionDenied(UNKNOWN_TOKEN)
 
     def added_to(self, caller: Caller, visible: Mapping[TopicKind, str]) -> Rights:
         """The rights of a token of the catalog that has the same secret. It sees only its own topics."""
@@ -218,7 +226,7 @@ class Callers:
             rights.end()
 
     async def rights(self, secret: str) -> Rights:
-        """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired."""
+        """The rights of a token. Raises ``PermissionDenied`` if it is unknown or has expired, and ``Unavailable`` if no server tells."""
         return self.rights_now(secret) or await (self._recovery_rights if secret in self._recovery else self._catalog_rights)(secret)
 
     async def _recovery_rights(self, secret: str) -> Rights:
@@ -253,7 +261,7 @@ class Callers:
                     raise
                 if self._down_policy is DownPolicy.ALLOW:
                     return EVERYBODY
-                raise PermissionDenied(UNREACHABLE) from None
+                raise TokenUnchecked from None
             if not self.is_on:  # the catalog has said so meanwhile
                 continue
             if grants is None or 0 < grants.token.expiration_time_ns <= self._clock_ns():

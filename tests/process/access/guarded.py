@@ -33,6 +33,8 @@ acl {{
 """
 FIND: Final = 'node_prefix "" { policy = "read" } service_prefix "" { policy = "read" }'
 REFUSED: Final = 403
+UNCHECKED: Final = 500
+"""The status for a token that no server can check."""
 
 
 @dataclass(frozen=True, slots=True)

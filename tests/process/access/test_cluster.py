@@ -18,7 +18,7 @@ from tests.support.waiting import eventually
 
 from ..harness.http import index_of
 from ..harness.program import Program
-from .guarded import DNS, FIND, RECOVERY, REFUSED, ROOT, UNKNOWN, Guarded, ask, status, waits
+from .guarded import DNS, FIND, RECOVERY, REFUSED, ROOT, UNCHECKED, UNKNOWN, Guarded, ask, status, waits
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -186,7 +186,7 @@ def test_without_servers_the_policy_of_the_agent_decides(fleet: Guarded) -> None
     fleet.delete(expired)
     for server in fleet.servers:
         server.kill()
-    expected = {"extend-cache": (200, REFUSED, 200), "deny": (REFUSED, REFUSED, 200), "allow": (200, 200, 200)}
+    expected = {"extend-cache": (200, UNCHECKED, 200), "deny": (UNCHECKED, UNCHECKED, 200), "allow": (200, 200, 200)}
 
     def decided() -> bool:
         found = {node.node: tuple(status(node, secret, OWN) for secret in (known.secret, UNKNOWN, RECOVERY)) for node in fleet.clients}

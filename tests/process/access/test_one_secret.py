@@ -16,7 +16,7 @@ from rostra.v1 import agent_pb2, agent_pb2_grpc, keys_pb2, keys_pb2_grpc
 from tests.support.waiting import eventually
 
 from ..harness.deployment import Deployment, durable_agent, six_processes
-from .guarded import REFUSED, ROOT, Guarded, ask, status
+from .guarded import REFUSED, ROOT, UNCHECKED, Guarded, ask, status
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240)]
 
@@ -107,7 +107,7 @@ def test_a_token_that_becomes_the_recovery_token_keeps_its_rights_and_gains_only
     assert rights(first) == [REFUSED, 200, REFUSED]
     if "catalog" in node.running:
         node.running["catalog"].kill()
-        eventually(lambda: status(node, first, KEY) == REFUSED, 20, "the gateway has lost its catalog")
+        eventually(lambda: status(node, first, KEY) == UNCHECKED, 20, "the gateway has lost its catalog")
         assert [status(node, second, path) for path in ("/v1/agent/members", "/v1/agent/host")] == [200, REFUSED]
         assert status(node, second, OWN) == 200
         node.start(60)
@@ -125,7 +125,7 @@ def test_on_a_client_the_secret_stays_the_recovery_token_without_servers(fleet: 
     assert status(fleet.nodes["allow"], token.secret, OWN) == REFUSED
     for server in fleet.servers:
         server.kill()
-    eventually(lambda: status(fleet.nodes["deny"], ROOT, OWN) == REFUSED, 20, "the client has lost its servers")
+    eventually(lambda: status(fleet.nodes["deny"], ROOT, OWN) == UNCHECKED, 20, "the client has lost its servers")
     assert {status(client, token.secret, OWN) for client in clients} == {200}
     fleet.start()
     for client in clients:

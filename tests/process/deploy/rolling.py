@@ -92,7 +92,7 @@ class Writers:
                     continue  # a busy machine held this thread up before it had sent the request, so the connection was idle
                 self.failed.append(f"{name} at {address}: {type(error).__name__}: {error}")
                 return
-            if answer.text.strip() == UNREACHABLE and server.program not in (this_rostra(), prepared_rostra()):
+            if UNREACHABLE in answer.text and server.program not in (this_rostra(), prepared_rostra()):
                 continue  # version 0.2.0 refuses every token if it has not found a server within a second of its start
             if answer.status_code == 200:
                 self.acknowledged.append(name)

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import asyncio
 
+import grpc
 import pytest
 
+from rostra.client.http import UNDONE
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.access import ANONYMOUS_SECRET, ANONYMOUS_TOKEN, Policy, Token, TokenGrants
 from rostra.common.model.topics import NODES, Topic, TopicKind
-from rostra.errors import BadRequest, PermissionDenied
+from rostra.common.rpc.status import detail_from_error, error_from_detail, grpc_status, http_status
+from rostra.errors import BadRequest, NotServed, PermissionDenied, RostraError
 from rostra.views.callers import EVERYBODY, MAX_TOKENS, Callers, DownPolicy
 
 from .known_tokens import KnownTokens
@@ -46,8 +49,19 @@ async def test_without_a_server_the_down_policy_decides(policy: DownPolicy, know
         if is_allowed:
             assert (await callers.rights(secret)).caller.allows(Resource.SERVICE, Level.WRITE, "web")
         else:
-            with pytest.raises(PermissionDenied):
+            with pytest.raises(NotServed):
                 await callers.rights(secret)
+
+
+async def test_a_token_that_no_server_can_check_gets_an_error_that_clients_repeat() -> None:
+    catalog = catalog_of(TOKENS)
+    catalog.upstream = ""
+    with pytest.raises(RostraError) as raised:
+        await Callers(catalog, "dc1", DownPolicy.KEEP).rights("web")
+    for error in (raised.value, error_from_detail(detail_from_error(raised.value))):
+        assert (http_status(error), grpc_status(error)) == (500, grpc.StatusCode.UNAVAILABLE)
+        assert str(error) == "rpc error getting client: no server answers, so the token cannot be checked"
+        assert any(text in str(error) for text in UNDONE)
 
 
 async def test_a_server_without_access_control_grants_nothing() -> None:

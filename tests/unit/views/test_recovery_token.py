@@ -7,7 +7,7 @@ import pytest
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.topics import NODES
 from rostra.common.rpc.caller import acting_for
-from rostra.errors import PermissionDenied
+from rostra.errors import NotServed, PermissionDenied
 from rostra.views.callers import Callers, DownPolicy, present_caller
 
 from .known_tokens import KnownTokens, callers_of
@@ -28,7 +28,7 @@ async def test_the_recovery_token_operates_its_agent_also_without_servers(down_p
     assert not caller.allows(Resource.AGENT, Level.READ, "n2")
     assert not caller.allows(Resource.NODE, Level.WRITE, "n1")
     assert not caller.allows(Resource.SERVICE, Level.READ, "web")
-    with pytest.raises(PermissionDenied, match="no server answers"):
+    with pytest.raises(NotServed, match="no server answers"):
         rights.see((NODES,))
 
 
@@ -89,7 +89,7 @@ async def test_without_servers_an_unknown_token_may_do_nothing(down_policy: Down
         if down_policy is DownPolicy.ALLOW:
             assert (await callers.rights("never seen")).caller.allows(Resource.AGENT, Level.READ, "n1")
         else:
-            with pytest.raises(PermissionDenied):
+            with pytest.raises(NotServed):
                 await callers.rights("never seen")
 
 

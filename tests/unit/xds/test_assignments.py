@@ -12,6 +12,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.envoy.v3.discovery_pb2 import ClusterLoadAssignment
 from rostra.errors import Busy, NoLeader, PermissionDenied
+from rostra.views.callers import TokenUnchecked
 from rostra.views.reader import Reading
 from rostra.views.view import View
 from rostra.xds.assignments import MAX_ASSIGNMENTS, Assignments, Key
@@ -175,7 +176,7 @@ async def test_new_clients_get_nothing_while_nobody_can_check_the_token(views: V
     views.add("10.0.0.1")
     assignments.watch(WEB, old)
     await old.next()
-    views.contact, views.refusal = Contact(known_leader=False), PermissionDenied("no server answers")
+    views.contact, views.refusal = Contact(known_leader=False), TokenUnchecked()
     views.add("10.0.0.2")
     while await asyncio.wait_for(views.waits.get(), 10) is None:
         pass
@@ -193,9 +194,9 @@ async def test_an_unknown_token_ends_the_stream_unless_there_is_no_server_to_ask
     assignments.watch(Key("web", "", "own"), client)
     assert isinstance(await asyncio.wait_for(client.failure, 10), PermissionDenied)
     assert assignments.stats()["xds"]["names"] == "0"
-    views.contact = Contact(known_leader=False)
+    views.contact, views.refusal = Contact(known_leader=False), TokenUnchecked()
     patient = Client()
-    assignments.watch(WEB, patient)
+    assignments.watch(Key("web", "", "own"), patient)
     await turns()
     assert not patient.failure.done()
     views.refusal = None
