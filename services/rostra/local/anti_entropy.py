@@ -58,6 +58,8 @@ class AntiEntropy:
         self._is_blind = True
         """Whether ``_there`` is only assumed, because the catalog was not read."""
         self._differing: dict[str, None] = {}
+        self._unsynced_since: dict[str, float] = {}
+        """Since when each key has been due or refused without a successful write, the oldest first."""
         self._under_way: set[str] = set()
         """Keys of the steps in flight."""
         self._refusals = Refusals()
@@ -77,6 +79,11 @@ class AntiEntropy:
         """Number of entries that the catalog refuses. The built-in services do not count: the leader registers them anyway."""
         own = (catalog_key(node_service_key(service_id)) for service_id in self._state.own_services())
         return len(self._refusals) - sum(key in self._refusals for key in own)
+
+    @property
+    def unsynced_since(self) -> Mapping[str, float]:
+        """The keys of which the catalog lacks a change, with the time of that change, the oldest first. A delayed output is none."""
+        return self._unsynced_since
 
     def has_service(self, service_id: str) -> bool:
         """Whether the catalog is known to have the service."""
@@ -137,6 +144,7 @@ class AntiEntropy:
         self._under_way.difference_update(step.leaves)
         for key, value in step.leaves.items():
             self._refusals.forget(key)
+            self._unsynced_since.pop(key, None)
             if value is None:
                 self._there.pop(key, None)
                 self._tokens.pop(key, None)
@@ -167,6 +175,17 @@ class AntiEntropy:
             self._judge(key, now)
 
     def _judge(self, key: str, now: float) -> None:
+        self._decide(key, now)
+        is_refused = key in self._refusals and self._refusals.holds(key, self._here(key), now) and not self._is_built_in(key)
+        if is_refused or key in self._differing:
+            self._unsynced_since.setdefault(key, now)
+        else:
+            self._unsynced_since.pop(key, None)
+
+    def _is_built_in(self, key: str) -> bool:
+        return any(key == catalog_key(node_service_key(service_id)) for service_id in self._state.own_services())
+
+    def _decide(self, key: str, now: float) -> None:
         """Decides whether to send ``key`` now, later (only the output differs), or not at all."""
         here, there = self._here(key), self._there.get(key)
         self._differing.pop(key, None)

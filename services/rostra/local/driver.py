@@ -14,6 +14,7 @@ from prometheus_client import Gauge
 
 from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from rostra.common.model.lag import Lag
 from rostra.common.model.topics import SEPARATOR
 from rostra.common.telemetry.dns_names import as_text, warn_about_dns_names
 from rostra.errors import NotFound, RostraError
@@ -97,6 +98,10 @@ class LocalDriver:
     def refused_entries(self) -> int:
         """Number of entries of this node that the catalog lacks because it refuses them."""
         return self._push.refused_entries
+
+    def lag(self) -> Lag | None:
+        """As ``Push.lag``."""
+        return self._push.lag()
 
     def load(self, definitions: Definitions, *, with_scripts: bool) -> None:
         """Loads the definitions of the files, and the stored registrations that no file defines. Stored script checks are left out unless

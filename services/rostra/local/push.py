@@ -17,6 +17,7 @@ from prometheus_client import Counter, Gauge
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.lag import Lag
 from rostra.common.model.topics import NO_NAME, NODE_ENTRY_KEY, Topic, TopicKind
 from rostra.common.rpc.caller import IS_SYNC, acting_for
 from rostra.common.tracing.steps import STEP
@@ -111,6 +112,8 @@ class Push:
         self._holder: _Holder | None = None
         """Who had the entry of this node at the last comparison; None: nobody."""
         self._holder_changed = asyncio.Event()
+        self._last_error = (-math.inf, "")
+        """The time and the text of the last failure of a write or a comparison."""
 
     def note(self, keys: Collection[str]) -> None:
         """Queues the changed ``keys`` for the catalog."""
@@ -127,6 +130,14 @@ class Push:
     def is_refused(self) -> bool:
         """Whether the catalog keeps the name or the ID of this node for another machine."""
         return self._refusal.lasts
+
+    def lag(self) -> Lag | None:
+        """Since when the oldest change waits for the catalog, for whatever reason; None if none does."""
+        waiting = self._difference.unsynced_since
+        if not waiting:
+            return None
+        since, (failed_at, error) = next(iter(waiting.values())), self._last_error
+        return Lag(since, f"Entries that wait: {len(waiting):,}." + (f" The last error: {error}." if failed_at >= since else ""))
 
     def rights_changed(self) -> None:
         """Sends all refused entries again, because another token, or other rights, may permit them."""
@@ -223,6 +234,7 @@ class Push:
                 continue
             except RostraError as error:
                 self._failures += 1
+                self._last_error = loop.time(), str(error)
                 self._compare_at = 0.0
                 may_pass = isinstance(error, Unavailable) and self._failures <= len(FIRST_RETRIES_S)
                 log.log(logging.DEBUG if may_pass else logging.WARNING, "catalog not in line yet", extra={"reason": error})
@@ -371,6 +383,7 @@ class Push:
                 await self._writer.write(commands[0] if len(commands) == 1 else CommandGroup(tuple(commands)))
         except RostraError as error:
             _PUSHES.labels("failed").inc(len(steps))
+            self._last_error = loop.time(), str(error)
             if isinstance(error, UNREACHABLE):
                 raise
             self._heard_at = loop.time()

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from rostra.common.client_tls import OwnTls
 from rostra.common.model.catalog import Node, Service
+from rostra.common.model.lag import Lag
 from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.errors import BadRequest, RostraError
 from rostra.local.core import CHECK_OUTPUT_MAX_SIZE, Definitions, LocalState
@@ -139,6 +140,10 @@ class LocalRole:
         """Sends what the catalog has refused again. Call it when tokens of the agent have changed. The role itself notices when the rights
         of a token change."""
         self._driver.rights_changed()
+
+    def lag(self) -> Lag | None:
+        """Since when the oldest change of this node waits for the catalog; None if none does."""
+        return self._driver.lag()
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         driver = self._driver

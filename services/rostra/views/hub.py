@@ -39,6 +39,7 @@ from rostra.common.access.modes import AccessMode
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
+from rostra.common.model.lag import Lag
 from rostra.common.model.servers import Datacenter
 from rostra.common.model.topics import KEYS_AND_SESSIONS, Entry, Topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, prepare_write
@@ -206,6 +207,13 @@ class Hub:
     def no_leader_error(self) -> RostraError:
         """Returns the error for a request that no catalog has served. It names the cause."""
         return self._watch_driver.no_leader_error()
+
+    def lag(self) -> Lag | None:
+        """Since when no server has confirmed that the views are up to date; None if the last confirmation still counts."""
+        since = self._watch_driver.fresh_until
+        if self._loop.time() <= since:
+            return None
+        return Lag(since, f"A read would fail with: {self.no_leader_error()}.")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Returns the figures for ``rostra info``."""

@@ -84,6 +84,8 @@ class WatchDriver:
         self.applied = AppliedIndex()
         self.ready = False
         """Whether a server has reported its freshness, so that stale reads get an answer."""
+        self.fresh_until = math.inf
+        """Until when the last confirmation of a server counts that the views are up to date. Infinite before ``run``."""
         self._stream: WatchStream | None = None
         self._tallies = {each: metrics.BarrierTally(each.name.lower()) for each in (Consistency.DEFAULT, Consistency.CONSISTENT)}
         self.driver = FailoverDriver(upstreams, self, limits, rng)
@@ -238,6 +240,7 @@ class WatchDriver:
 
     async def run(self) -> None:
         """Keeps a stream open until cancelled. Then all waiting requests fail."""
+        self.fresh_until = self._loop.time()
         try:
             await self.driver.run()
         finally:
@@ -377,6 +380,9 @@ class WatchDriver:
     def _reported(self, stream: WatchStream, upstream: Upstream, contact: Contact) -> None:
         self.check_cluster(upstream, stream.cluster_id)
         self.on_datacenters(stream.datacenters)
+        # A busy server is often behind for a moment. That is no fault while it goes on applying the log.
+        if (replace(contact, hindrance="") if contact.applied_index > self._contact.applied_index else contact).is_sound:
+            self.fresh_until = self._loop.time() + max(REPORT_S, contact.next_within_ms / 1000)
         # A server does not report the barriers that it answered at once. The views never go back, so what they reached stays.
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True

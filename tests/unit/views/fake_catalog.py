@@ -134,6 +134,7 @@ class FakeCatalog(CatalogStreamServiceServicer):
         self.dead = False
         self.cut_off = False
         self.silent = False
+        self.hindrance = ""
         self.lag_s = 0.0
         """How long each message takes, as from an overloaded server."""
         self.contacts = 0
@@ -469,6 +470,7 @@ class _Connection:
         if not self.catalog.silent:
             contact = pb.Contact(known_leader=self.catalog.sees_leader, applied_index=self.catalog.applied, leader="n1")
             contact.leader_address, contact.next_within_ms = self.catalog.cluster.leader_at, self.catalog.next_within_ms
+            contact.hindrance = self.catalog.hindrance
             self.queue.put_nowait(pb.WatchResponse(contact=contact))
             self.catalog.contacts += 1
 

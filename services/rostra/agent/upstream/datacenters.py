@@ -83,6 +83,10 @@ class DatacenterViews(Part):
             self._wanted.put_nowait(hub)
         return self._hubs[name]
 
+    def in_use(self) -> Sequence[tuple[str, Hub]]:
+        """Returns the views that requests can reach, each with the name of its datacenter."""
+        return [(name, hub) for name, hub in self._hubs.items() if name in self._known]
+
     def servers(self, datacenter: str) -> Sequence[str]:
         """Returns ``HOST:PORT`` of each server of another datacenter. Raises ``NoPath``."""
         known = self._known.get(datacenter.lower())

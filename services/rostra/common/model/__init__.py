@@ -2,6 +2,7 @@
 
 ``identity``       which node a process belongs to
 ``processes``      the processes of a node
+``lag``            since when an effect is missing; if that lasts, it is a trouble
 ``troubles``       registry: the lasting conditions that ``rostra status`` names, and their gossip tag
 ``addresses``      HOST:PORT
 ``members``        a member of a gossip pool, and its changes
