@@ -73,7 +73,7 @@ class EtcdConsensus:
         self._office = Office(own, self._follower, self._writer, access, self._is_fit_to_lead, rng)
         self._leadership = Watched(NOBODY)
         self._vacant_since = -math.inf
-        self._seen_cluster = ""
+        self._seen_history = ("", 0)
 
     async def run(self) -> None:
         """Serves until cancelled. Raises a group with ``Unsupported`` or ``Conflict`` if this server must not go on."""
@@ -92,10 +92,10 @@ class EtcdConsensus:
     def _changed(self) -> None:
         """The state has changed. Called after each batch, so it does little."""
         state = self.view
-        if state.cluster_id != self._seen_cluster:
-            if self._seen_cluster:
-                self.state_machines.detach_all()  # they ask for the cluster, and begin anew
-            self._seen_cluster = state.cluster_id
+        if (history := (state.cluster_id, state.gaps)) != self._seen_history:
+            if self._seen_history[0]:
+                self.state_machines.detach_all()  # they ask for the cluster and for their place in its log, and begin anew
+            self._seen_history = history
         self._clocks.follow()
         self.state_machines.wake()
         self._office.look()

@@ -16,11 +16,12 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from rostra.common.rpc.back_off import BackOff
+from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd.access import Access, Changes
 from rostra.consensus.etcd.bootstrap import create_request, name_request
 from rostra.consensus.etcd.failures import Compacted
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch, Cluster
-from rostra.consensus.etcd.log import PAGE, Behind, read_request
+from rostra.consensus.etcd.log import PAGE, Behind, Unproven, read_request
 from rostra.consensus.etcd.state import Found, Restored, State
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.etcd import wire_pb2
@@ -52,10 +53,13 @@ class Follower:
             self._caught_up.clear()
             await self._caught_up.wait()
 
-    def take(self, kvs: Iterable[wire_pb2.KeyValue]) -> None:
-        """Adds batches from an answer of etcd."""
+    async def take(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
+        """Adds batches from an answer of etcd, as ``State.take_batches``. If that fails, this server catches up again."""
         try:
-            self.state.take_batches(kvs)
+            try:
+                self.state.take_batches(kvs, is_proven=is_proven)
+            except Unproven:
+                await self.read_to_end(HOLD_S)
         except (Behind, RostraError):  # ``run`` then finds the same, and reports it
             self.catch_up_again()
         self.on_change()
@@ -70,15 +74,15 @@ class Follower:
                 break
             found = answer.responses[0].response_range
             if found.kvs:
-                self.take(found.kvs)
+                await self.take(found.kvs, is_proven=True)
             if not found.more:
                 break
         return state.is_current
 
-    def take_own(self, first: int, batch: Batch, revision: int) -> None:
+    def take_own(self, first: int, batch: Batch, value: bytes) -> None:
         """Adds a batch that this server has just appended, unless the watch was faster."""
         try:
-            self.state.take_batch(first, batch, revision)
+            self.state.take_batch(first, batch, value)
         except (Behind, Unsupported):  # ``run`` then finds the same, and raises it
             self.catch_up_again()
         self.on_change()
@@ -99,6 +103,7 @@ class Follower:
                 pass  # no fault: the next round reads the log again, from a snapshot if its beginning is gone
             except Restored as error:
                 self._report_restored(error)
+                self.on_change()
                 await asyncio.sleep(RESTORED_S)
             except Unsupported:
                 raise
@@ -149,12 +154,18 @@ class Follower:
                     self._back_off.reset()
                     self._problem = ""
                     if answer.events:
-                        try:
-                            state.take_events(answer)
-                        finally:
-                            self.on_change()
+                        await self._take_events(answer)
             finally:
                 self._changes = None
+
+    async def _take_events(self, answer: wire_pb2.WatchResponse) -> None:
+        try:
+            self.state.take_events(answer)
+        except Unproven:
+            if await self.read_to_end(HOLD_S):
+                self.state.take_events(answer)
+        finally:
+            self.on_change()
 
     def _report(self, problem: str) -> None:
         if problem != self._problem:

@@ -33,7 +33,7 @@ PART_BYTES: Final = 512 * 1024
 class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Consecutive entries of one kind. The nonce is the same in every attempt to append them, and tells whether one succeeded. ``level``:
     a server that does not understand commands of this level must not take the batch. ``clock_ms``: the wall clock of the server that made
-    it; versions before 0.4 skip it."""
+    it; versions before 0.4 skip it. ``after``: the nonce of the batch before it; versions before 0.5 skip it, and write none."""
 
     nonce: bytes
     term: int
@@ -42,6 +42,7 @@ class Batch(msgspec.Struct, frozen=True, array_like=True, gc=False):
     kind: int
     commands: list[bytes]
     clock_ms: int = 0
+    after: bytes = b""
 
     def entries(self, first: int) -> list[Entry]:
         """The entries, from the index that names the key."""

@@ -7,6 +7,8 @@ server knows is still there, and the key after it is free. So
 - an attempt that was delayed on its way can never succeed later: its key is taken, or, once that is deleted, the batch before it is gone
 - no clock, lease or leader is needed.
 
+A batch is known by its nonce, never by its index or its revision: both repeat after etcd was restored from a backup.
+
 Terms grow along the log. A new leader appends an entry of its term together with the ``leader`` key. Each other batch has the term of the
 entry before it, and who appends it has seen that entry. So a command for one term is refused once another leader is elected.
 """
@@ -21,11 +23,13 @@ from rostra.common.model.consensus import encode_date
 from rostra.consensus.core.log import ENTRY_OVERHEAD, size_of
 from rostra.consensus.core.model import Entry, EntryKind
 from rostra.consensus.etcd.keys import Batch, Keys, encode_batch
-from rostra.consensus.etcd.methods import get, is_missing, put, transaction
+from rostra.consensus.etcd.methods import begins_with, get, is_missing, put, transaction
 from rostra.etcd import wire_pb2
 
 PAGE: Final = 32
 """Maximum number of batches in one answer. So many of the largest size must fit into the limit of the channel."""
+HEAD_BYTES: Final = 32
+"""So much of an encoded batch has its nonce, its term and its time."""
 
 
 class Behind(Exception):
@@ -33,12 +37,16 @@ class Behind(Exception):
     catch up before it can go on."""
 
 
+class Unproven(Behind):
+    """A batch of a version before 0.5 does not name the batch before it. Only a read under ``has_last`` shows that it follows this log."""
+
+
 class Place(NamedTuple):
-    """The last batch of the log: its first index, its nonce, and the revision of etcd that created it."""
+    """The last batch of the log: its first index, its nonce, and the beginning of its value in etcd."""
 
     first: int
     nonce: bytes
-    revision: int
+    head: bytes
 
 
 class Log:
@@ -70,6 +78,13 @@ class Log:
             return self.base_term
         return self._entries[index - self.base_index - 1].term if self.base_index < index <= self.last_index else None
 
+    def has_entry(self, index: int, term: int, time_ns: int) -> bool:
+        """Whether the log has this entry. Another history may have the same index and term, but not at the same nanosecond."""
+        if not self.base_index < index <= self.last_index:
+            return False
+        entry = self._entries[index - self.base_index - 1]
+        return (entry.term, entry.time_ns) == (term, time_ns)
+
     def slice(self, low: int, high: int, *, max_bytes: int = 1 << 62, max_count: int = 1 << 30) -> Sequence[Entry]:
         """Entries ``low <= index < high``, at least one, then as many as fit."""
         assert self.base_index < low < high <= self.last_index + 1, (self.base_index, low, high, self.last_index)
@@ -82,15 +97,15 @@ class Log:
                 return entries[:count]
         return entries
 
-    def take(self, first: int, batch: Batch, revision: int) -> bool:
-        """Adds the next batch. Returns False if others are missing before it."""
-        if first != self.last_index + 1:
+    def take(self, first: int, batch: Batch, value: bytes) -> bool:
+        """Adds the next batch, which etcd has as ``value``. Returns False if others are missing before it, or if it follows another one."""
+        if first != self.last_index + 1 or (self.last is not None and batch.after not in (b"", self.last.nonce)):
             return False
         entries = batch.entries(first)
         self._entries += entries
         self._firsts.append(first)
         self._bytes_before.append(self._bytes)
-        self.last = Place(first, batch.nonce, revision)
+        self.last = Place(first, batch.nonce, value[: min(HEAD_BYTES, len(value) - 1)])
         self.last_index, self.last_term, self.last_time_ns = entries[-1].index, batch.term, batch.time_ns
         self.last_clock_ms = batch.clock_ms
         self._bytes += size_of(entries)
@@ -148,18 +163,23 @@ class Election(NamedTuple):
 
 def next_batch(log: Log, nonce: bytes, commands: Sequence[bytes], level: int, time_ns: int, wall_ns: int = 0) -> Batch:
     """Commands in the present term. Times never fall along the log."""
-    return Batch(nonce, log.last_term, max(time_ns, log.last_time_ns), level, EntryKind.COMMAND, list(commands), wall_ns // 10**6)
+    return _after(log, nonce, log.last_term, level, EntryKind.COMMAND, list(commands), time_ns, wall_ns)
 
 
 def no_op(log: Log, nonce: bytes, term: int, level: int, time_ns: int, wall_ns: int) -> Batch:
     """An entry that states the date. Each term begins with one."""
-    return Batch(nonce, term, max(time_ns, log.last_time_ns), level, EntryKind.NO_OP, [encode_date(wall_ns)], wall_ns // 10**6)
+    return _after(log, nonce, term, level, EntryKind.NO_OP, [encode_date(wall_ns)], time_ns, wall_ns)
+
+
+def _after(log: Log, nonce: bytes, term: int, level: int, kind: int, commands: list[bytes], time_ns: int, wall_ns: int) -> Batch:
+    after = b"" if log.last is None else log.last.nonce
+    return Batch(nonce, term, max(time_ns, log.last_time_ns), level, kind, commands, wall_ns // 10**6, after)
 
 
 def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None = None) -> wire_pb2.TxnRequest:
     """The transaction that appends the batch. If it fails, its answer has what stands in the way."""
     free = keys.log(log.last_index + 1)
-    conditions = [has_last(keys, log), is_missing(free)]
+    conditions = [*has_last(keys, log), is_missing(free)]
     writes, looks = [put(free, encode_batch(batch))], [get(free, keys.log_end, limit=PAGE)]
     if election is not None:
         conditions.append(is_missing(keys.leader))
@@ -168,12 +188,17 @@ def append_request(keys: Keys, log: Log, batch: Batch, election: Election | None
     return transaction(conditions, writes, looks)
 
 
+def appended_value(request: wire_pb2.TxnRequest) -> bytes:
+    """The encoded batch of an ``append_request``."""
+    return request.success[0].request_put.value
+
+
 def read_request(keys: Keys, log: Log) -> wire_pb2.TxnRequest:
     """Reads the batches after the last one that this server knows. Fails if that is not there."""
-    return transaction([has_last(keys, log)], [get(keys.log(log.last_index + 1), keys.log_end, limit=PAGE)])
+    return transaction(has_last(keys, log), [get(keys.log(log.last_index + 1), keys.log_end, limit=PAGE)])
 
 
-def has_last(keys: Keys, log: Log) -> wire_pb2.Compare:
+def has_last(keys: Keys, log: Log) -> list[wire_pb2.Compare]:
     """Whether etcd has the last batch that this server knows, and not another one in its place."""
     assert log.last is not None, "the log begins with the cluster"
-    return wire_pb2.Compare(key=keys.log(log.last.first), target=wire_pb2.COMPARE_TARGET_CREATE, create_revision=log.last.revision)
+    return begins_with(keys.log(log.last.first), log.last.head)

@@ -60,6 +60,17 @@ def is_unchanged(key: bytes, mod_revision: int) -> wire_pb2.Compare:
     return wire_pb2.Compare(key=key, target=wire_pb2.COMPARE_TARGET_MOD, mod_revision=mod_revision)
 
 
+def begins_with(key: bytes, head: bytes) -> list[wire_pb2.Compare]:
+    """The conditions that the key exists, and that its value is longer than ``head`` and begins with it. etcd compares values in lexical
+    order."""
+    stem = head.rstrip(b"\xff")
+    beyond = stem[:-1] + bytes([stem[-1] + 1])
+    return [
+        wire_pb2.Compare(key=key, target=wire_pb2.COMPARE_TARGET_VALUE, result=wire_pb2.COMPARE_RESULT_GREATER, value=head),
+        wire_pb2.Compare(key=key, target=wire_pb2.COMPARE_TARGET_VALUE, result=wire_pb2.COMPARE_RESULT_LESS, value=beyond),
+    ]
+
+
 def get(key: bytes, range_end: bytes = b"", *, limit: int = 0) -> wire_pb2.RequestOp:
     """Reads in a transaction."""
     return wire_pb2.RequestOp(request_range=wire_pb2.RangeRequest(key=key, range_end=range_end, limit=limit))

@@ -117,10 +117,10 @@ class Snapshots:
     async def _name(self, snapshot: Snapshot, parts_revision: int, previous: Snapshot | None, previous_revision: int) -> None:
         """Makes the snapshot the newest one, and deletes what it replaces: older entries, and the snapshots before the last one."""
         keys, held = self._state.keys, self._state.log
-        if held.last is None or held.last_index < snapshot.index:
+        if not held.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
             raise Conflict("the log in etcd has been replaced")
         first = keys.part(snapshot.id, 0)  # a delayed write may create it again after all parts were deleted
-        conditions = [is_unchanged(keys.snapshot, previous_revision), has_last(keys, held), exists(first)]
+        conditions = [is_unchanged(keys.snapshot, previous_revision), *has_last(keys, held), exists(first)]
         conditions.append(is_created_by(first, parts_revision))
         writes = [put(keys.snapshot, encode_record(snapshot)), delete(keys.log_start, keys.log(snapshot.log_from))]
         if previous is not None:
@@ -136,11 +136,13 @@ class Snapshots:
         before ``covered``. What stays is deleted with later snapshots."""
         keys, held = self._state.keys, self._state.log
         deletions = [delete(keys.part(parts.snapshot_id, 0), keys.part(parts.snapshot_id, 999_999))]
-        if covered is not None and previous_revision:
+        conditions = [is_unchanged(keys.snapshot, previous_revision)]
+        if covered is not None and previous_revision and held.has_entry(covered.index, covered.term, covered.time_ns):
+            conditions += has_last(keys, held)
             deletions.append(delete(keys.log_start, keys.log(held.batch_start(covered.index))))
             deletions.append(delete(keys.parts_start, keys.part(covered.id, 0)))
         with contextlib.suppress(RostraError):
-            await self._access.txn(transaction([is_unchanged(keys.snapshot, previous_revision)], deletions))
+            await self._access.txn(transaction(conditions, deletions))
 
     async def _compact_up_to(self, revision: int) -> None:
         problem = ""

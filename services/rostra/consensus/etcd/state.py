@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final, NoReturn
 
 from rostra.consensus.core.configuration import Configuration
 from rostra.consensus.core.model import Member, PeerId, SnapshotMeta, Suffrage
 from rostra.consensus.etcd.keys import Batch, Cluster, Keys, Leader, Server, Snapshot, decode_batch, decode_record
-from rostra.consensus.etcd.log import PAGE, Behind, Log, Place
+from rostra.consensus.etcd.log import PAGE, Behind, Log, Place, Unproven
 from rostra.consensus.etcd.methods import transaction
 from rostra.errors import Conflict, Unsupported
 from rostra.etcd import wire_pb2
@@ -61,6 +61,10 @@ class State:
         """Whether the log ends where that in etcd ended at ``revision``. Without that, nothing can be appended."""
         self.is_restored = False
         """Whether etcd was restored from an older backup, and nobody has decided yet what to do."""
+        self.gaps = 0
+        """How often the log has begun anew without a proof that it follows what this server had."""
+        self._asked_after: Place | None = None
+        """The end of the log at the last ``page_request``."""
         self._configuration: Configuration | None = None
 
     # -- the view of the services ------------------------------------------------------------------------------------
@@ -110,6 +114,7 @@ class State:
     def page_request(self, limit: int = PAGE) -> wire_pb2.TxnRequest:
         """Reads everything at one revision: the log from the last known batch on, up to ``limit`` batches, and all small keys."""
         keys, last = self.keys, self.log.last
+        self._asked_after = last
         start = keys.log_start if last is None else keys.log(last.first)
         ranges = (
             wire_pb2.RangeRequest(key=start, range_end=keys.log_end, limit=limit),
@@ -120,7 +125,10 @@ class State:
         return transaction((), [wire_pb2.RequestOp(request_range=each) for each in ranges])
 
     def take_page(self, answer: wire_pb2.TxnResponse) -> Found:
-        """Takes the answer to ``page_request``. Raises ``Restored``."""
+        """Takes the answer to the last ``page_request``. Raises ``Restored``."""
+        if self.log.last != self._asked_after:  # the page may be older than the log, so it proves nothing
+            self.is_current = False  # the log stands still until the next one
+            return Found.MORE
         batches, beginning, head, tail = (each.response_range for each in answer.responses)
         small = {kv.key: kv for kv in (*head.kvs, *tail.kvs)}
         record = small.get(self.keys.cluster)
@@ -134,40 +142,54 @@ class State:
             return Found.MORE  # this page began where the log of the former cluster ended
         if cluster is None:
             return Found.NAMELESS
+        if not batches.kvs:
+            self._stop_restored()
+        if not self._is_continued(batches.kvs[0], beginning.kvs[0]):
+            self._begin_anew(self.keys.first_index(batches.kvs[0].key), small.get(self.keys.snapshot))
         self.leader, self.cluster_revision, self.newest_revision = None, 0, 0
         self.servers.clear()
         for kv in small.values():
             self._take_small(kv)
-        self._rejoin(batches.kvs)
-        self.take_batches(batches.kvs)
+        self.is_restored = False
+        self.take_batches(batches.kvs, is_proven=True)
         self._forget()
         if batches.more:
             return Found.MORE
-        self.revision, self.is_current, self.is_restored = answer.header.revision, True, False
+        self.revision, self.is_current = answer.header.revision, True
         return Found.ALL
 
     def _forget_cluster(self) -> None:
         """Begins anew. The next page is that of a new server."""
         self.log.begin_at(1, 0)
         self.cluster, self.cluster_revision, self.newest, self.previous, self.is_current = None, 0, None, None, False
+        self.is_restored = False
 
-    def _rejoin(self, kvs: Sequence[wire_pb2.KeyValue]) -> None:
-        """Compares the end of the log with the same place in etcd."""
-        log, last = self.log, self.log.last
-        if not kvs:
+    def _is_continued(self, found: wire_pb2.KeyValue, oldest: wire_pb2.KeyValue) -> bool:
+        """Whether the log in etcd provably follows this one. Raises ``Restored`` if it provably does not. ``found``: the first batch in
+        etcd from the last known one on. ``oldest``: its first batch of all."""
+        last, first = self.log.last, self.keys.first_index(found.key)
+        if last is None:
+            return False
+        if first == last.first and found.value.startswith(last.head):
+            return True
+        is_trimmed = oldest.key == found.key and first > self.log.last_index
+        after = decode_batch(found).after if is_trimmed and first == self.log.last_index + 1 else b""
+        if after == last.nonce:
+            return True
+        if after or not is_trimmed or self.is_restored:  # a trim does not make a restored log the right one
             self._stop_restored()
-        first = self.keys.first_index(kvs[0].key)
-        if last is not None and first == last.first:
-            if decode_batch(kvs[0]).nonce != last.nonce:
-                self._stop_restored()
-            log.last = Place(first, last.nonce, kvs[0].create_revision)
-        elif last is not None and log.base_index < first < last.first:
-            pass  # the log has grown since the page was asked for
-        elif first != log.last_index + 1 or last is None:
-            newest = self.newest
-            if first - 1 > (0 if newest is None else newest.index):
-                raise Conflict(f"the log in etcd begins at entry {first}, and the snapshot of what is before is missing")
-            log.begin_at(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
+        return False
+
+    def _begin_anew(self, first: int, record: wire_pb2.KeyValue | None) -> None:
+        """Drops the log. The state machines load the snapshot in ``record``, like those of a server that has just started."""
+        newest = None if record is None else decode_record(record, Snapshot)
+        if first - 1 > (0 if newest is None else newest.index):
+            raise Conflict(f"the log in etcd begins at entry {first}, and the snapshot of what is before is missing")
+        if self.log.last is None:
+            self.log.begin_at(first, newest.term if newest is not None and newest.index == first - 1 else 0 if first == 1 else None)
+        else:
+            self.log.begin_at(first, None)  # no state machine may go on from there, whatever its term
+            self.gaps += 1
 
     def _stop_restored(self, *, is_empty: bool = False) -> NoReturn:
         self.is_current, self.is_restored, self.leader = False, True, None
@@ -175,22 +197,26 @@ class State:
 
     # -- changes -----------------------------------------------------------------------------------------------------
 
-    def take_batches(self, kvs: Iterable[wire_pb2.KeyValue]) -> None:
-        """Adds the batches in these keys, except known ones. Raises ``Behind`` if others are missing between them."""
+    def take_batches(self, kvs: Iterable[wire_pb2.KeyValue], *, is_proven: bool = False) -> None:
+        """Adds the batches in these keys, except known ones. ``is_proven``: the same answer of etcd shows that it has this log. Raises
+        ``Unproven``, and as ``take_batch``."""
         log, first_index = self.log, self.keys.first_index
         for kv in kvs:
             first = first_index(kv.key)
             if first > log.last_index:  # else the bytes need not even be decoded
-                self.take_batch(first, decode_batch(kv), kv.create_revision)
+                batch = decode_batch(kv)
+                if not (is_proven or batch.after):
+                    raise Unproven
+                self.take_batch(first, batch, kv.value)
 
-    def take_batch(self, first: int, batch: Batch, revision: int) -> None:
-        """Adds a batch, except a known one. Raises ``Behind`` if others are missing before it, and ``Unsupported``."""
+    def take_batch(self, first: int, batch: Batch, value: bytes) -> None:
+        """Adds a batch, except a known one. Raises ``Behind`` if it does not follow the last one, and ``Unsupported``."""
         if batch.level > self._understood:
             raise Unsupported(
                 f"the log in etcd has commands of level {batch.level}, and this version of rostra understands level {self._understood}: "
                 "run the version that the other servers run"
             )
-        if first > self.log.last_index and not self.log.take(first, batch, revision):
+        if first > self.log.last_index and not self.log.take(first, batch, value):
             self._lose_place()
 
     def _lose_place(self) -> NoReturn:
@@ -199,12 +225,12 @@ class State:
         raise Behind
 
     def take_events(self, answer: wire_pb2.WatchResponse) -> None:
-        """Takes the changes that a watch reports. Raises ``Behind`` if one is missing."""
+        """Takes the changes that a watch reports. Raises as ``take_batches``. After ``Unproven``, they may be taken again."""
         keys = self.keys
         for event in answer.events:
             kv = event.kv
             if not keys.log_start <= kv.key < keys.log_end:
-                self._take_small(kv) if event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED else self._drop_small(kv.key)
+                self._take_changed(kv) if event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED else self._drop_small(kv.key)
             elif event.type == wire_pb2.EVENT_TYPE_PUT_UNSPECIFIED:
                 self.take_batches((kv,))
         self._forget()
@@ -214,6 +240,14 @@ class State:
         """The level of commands was raised."""
         if revision > self.cluster_revision:
             self.cluster, self.cluster_revision, self._configuration = cluster, revision, None
+
+    def _take_changed(self, kv: wire_pb2.KeyValue) -> None:
+        """A watch may have begun on an etcd that was restored meanwhile, so a snapshot must be one of this log."""
+        if kv.key == self.keys.snapshot:
+            snapshot = decode_record(kv, Snapshot)
+            if not self.log.has_entry(snapshot.index, snapshot.term, snapshot.time_ns):
+                self._lose_place()
+        self._take_small(kv)
 
     def _take_small(self, kv: wire_pb2.KeyValue) -> None:
         keys = self.keys

@@ -24,7 +24,7 @@ from rostra.consensus.etcd.clocks import Clocks
 from rostra.consensus.etcd.failures import OutOfSpace, Refused, TooLarge
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch
-from rostra.consensus.etcd.log import Election, append_request, next_batch, no_op
+from rostra.consensus.etcd.log import Election, append_request, appended_value, next_batch, no_op
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import Outcome
@@ -204,10 +204,10 @@ class Writer:
                 open_at = 0  # another batch has the place, so the attempt has failed for good
                 held.seek(nonce)
             batch, first = make(), held.last_index + 1
-            standing = None if election is None else election(batch)
+            request = append_request(state.keys, held, batch, None if election is None else election(batch))
             ATTEMPTS.inc()
             try:
-                answer = await self._access.txn(append_request(state.keys, held, batch, standing))
+                answer = await self._access.txn(request)
             except OutOfSpace as error:
                 if await self._is_absent() and not open_at:
                     raise Refused(str(error)) from None
@@ -221,10 +221,10 @@ class Writer:
                 await asyncio.sleep(RETRY_S)
             else:
                 if answer.succeeded:
-                    self._follower.take_own(first, batch, answer.header.revision)
+                    self._follower.take_own(first, batch, appended_value(request))
                     return first, batch.term
                 LOST.inc()
-                if self._learn(answer):
+                if await self._learn(answer):
                     return None
                 open_at = first  # the request may have been sent twice: the first time with success, the second time too late
 
@@ -235,11 +235,11 @@ class Writer:
         except RostraError:
             return False
 
-    def _learn(self, answer: wire_pb2.TxnResponse) -> bool:
+    async def _learn(self, answer: wire_pb2.TxnResponse) -> bool:
         """Takes what stands in the way of a batch. Returns whether it is only the leader."""
         found, *leader = (each.response_range.kvs for each in answer.responses)
         if found:
-            self._follower.take(found)
+            await self._follower.take(found)
         elif leader and leader[0]:
             return True
         else:

@@ -114,6 +114,7 @@ class Watch:
         self._link = link
         self._request = request
         self._seen = request.start_revision - 1
+        self._starts = link.store.starts
         self._wake = asyncio.Event()
         self._is_given_up = False
 
@@ -134,9 +135,10 @@ class Watch:
             await self._wake.wait()
             await self._link._travel()
             self._wake.clear()
-            if self._is_given_up or self._link.cut or self._link.rng.random() < self._link.faults.broken_watch:
-                raise Unavailable("the watch broke")
             store = self._link.store
+            is_broken = self._is_given_up or self._link.cut or store.starts != self._starts
+            if is_broken or self._link.rng.random() < self._link.faults.broken_watch:
+                raise Unavailable("the watch broke")
             if events := store.events(self._request, self._seen):
                 self._seen = store.revision
                 return wire.WatchResponse(header=wire.Header(revision=self._seen), events=events)

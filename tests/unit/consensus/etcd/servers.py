@@ -32,6 +32,7 @@ class Machine:
         self.index = 0
         self.term = 0
         self.restored = 0
+        self.cluster_id = ""
 
     async def has_applied(self, index: int) -> None:
         """Returns when that entry is applied."""
@@ -47,8 +48,12 @@ class Machine:
             await asyncio.sleep(0.05)
 
     async def _attach(self, consensus: EtcdConsensus) -> None:
+        if not consensus.view.cluster_id:
+            return
+        if consensus.view.cluster_id != self.cluster_id:
+            self.applied, self.index, self.term, self.cluster_id = [], 0, 0, consensus.view.cluster_id
         attachment = consensus.state_machines.attach(
-            cluster_id=consensus.view.cluster_id, applied_index=self.index, applied_term=self.term, primary=True
+            cluster_id=self.cluster_id, applied_index=self.index, applied_term=self.term, primary=True
         )
         try:
             async for delivery in attachment:

@@ -23,6 +23,7 @@ class Store:
     def __init__(self, clock: Callable[[], float]) -> None:
         self.clock = clock
         self.revision = 1
+        self.starts = 1
         self.compacted = 0
         self.full = False
         """The alarm: requests that would add something are refused."""
@@ -44,8 +45,9 @@ class Store:
         """For ``restore``."""
         return copy.deepcopy((self.revision, self.keys, self.history))
 
-    def restore(self, backup: Any) -> None:
-        """Goes back to an older state, as ``etcdctl snapshot restore`` does. Cut the links before, since all members are down meanwhile."""
+    def restore(self, backup: Any, *, breaks_watches: bool = True) -> None:
+        """Goes back to an older state, as ``etcdutl snapshot restore`` does. A watch that was asked for just before does not break."""
+        self.starts += breaks_watches
         self.revision, self.keys, self.history = copy.deepcopy(backup)
         self.leases = {kv.lease: self.clock() + 2 for kv in self.keys.values() if kv.lease}
         self._changed(self.revision)
@@ -137,6 +139,8 @@ class Store:
     def _holds(self, compare: wire.Compare) -> bool:
         kv = self.keys.get(compare.key, wire.KeyValue())
         name = compare.WhichOneof("target_union")
+        if name == "value" and compare.key not in self.keys:
+            return False
         found, wanted = getattr(kv, name), getattr(compare, name)
         return bool(COMPARISONS.get(compare.result, operator.eq)(found, wanted))
 

@@ -39,7 +39,7 @@ def append(state: State, store: Store, nonce: bytes, *commands: bytes, now_ns: i
     first, batch = state.log.last_index + 1, next_batch(state.log, nonce, commands, 1, now_ns)
     answer = store.txn(append_request(KEYS, state.log, batch))
     if answer.succeeded:
-        state.take_batch(first, batch, answer.header.revision)
+        state.take_batch(first, batch, encode_batch(batch))
     return answer.succeeded
 
 
@@ -70,12 +70,11 @@ def test_an_attempt_that_arrives_late_changes_nothing() -> None:
 
 
 def test_another_batch_at_the_last_place_stops_appends_and_reads() -> None:
-    """etcd was restored from a backup, and another server has written since: the key exists, but it is not the one that was read."""
+    """etcd was restored from a backup, and another server has written since: the key exists, even with the same revision."""
     store = begun()
     a, backup = server(store, "a"), store.backup()
     assert append(a, store, b"1", b"x")
     store.restore(backup)
-    store.revision += 10
     assert append(server(store, "b"), store, b"2", b"y")
     assert not append(a, store, b"3", b"z")
     assert not store.txn(read_request(KEYS, a.log)).succeeded, "nor can it answer a read from its log"

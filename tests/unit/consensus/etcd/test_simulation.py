@@ -6,6 +6,8 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
 import os
 from collections import Counter
 
@@ -13,11 +15,12 @@ import pytest
 
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import ReadMode
+from rostra.consensus.etcd.methods import delete, transaction
 from rostra.errors import RostraError, UnknownOutcome
 from tests.support.virtual_time import run
 
 from .link import Faults
-from .servers import Cluster
+from .servers import KEYS, Cluster
 
 SEEDS = range(int(os.environ.get("ROSTRA_ETCD_SEEDS", "4")))
 NAMES = ("a", "b", "c")
@@ -151,3 +154,58 @@ def test_the_same_with_snapshots_and_trimming(seed: int) -> None:
     cluster, history = run(simulate(seed, 10, snapshot_threshold=200))
     assert len(history.committed) > 100
     assert len(cluster.batches()) < 2000
+
+
+async def restore_and_go_on(cluster: Cluster) -> None:
+    """etcd loses its newest writes. One server is restarted and writes. Another one may sleep through all that, or keep its watch."""
+    rng, store = cluster.rng, cluster.store
+
+    async def writes(names: list[str], seconds: float) -> None:
+        async def one(client: int) -> None:
+            for number in itertools.count():
+                with contextlib.suppress(RostraError):
+                    commands = [f"{rng.random()}-{client}-{number}".encode() for _ in range(rng.randint(1, 4))]
+                    await cluster.servers[rng.choice(names)].consensus.propose(commands, forwarded_by="n9")
+                await asyncio.sleep(rng.uniform(0, 0.04))
+
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await asyncio.gather(*map(one, range(4)))
+
+    await writes(list(NAMES), 0.3)
+    backup = store.backup()
+    await writes(list(NAMES), rng.choice((0.01, 0.3)))
+    restarted, sleeper, _ = rng.sample(NAMES, 3)
+    await cluster.stop(restarted, kill=True)
+    cluster.servers[sleeper].link.cut = True
+    store.restore(backup, breaks_watches=rng.random() < 0.7)
+    cluster.start(restarted)
+    await asyncio.sleep(3)
+    await writes([restarted], rng.choice((0.1, 0.5, 2)))
+    cluster.servers[sleeper].link.cut = False
+    await writes(list(NAMES), 1.5)
+    await asyncio.sleep(3)
+
+
+@pytest.mark.parametrize("snapshot_threshold", [1 << 30, 50])
+@pytest.mark.parametrize("seed", SEEDS)
+def test_after_a_restore_of_etcd_no_two_serving_servers_differ(seed: int, snapshot_threshold: int) -> None:
+    async def rounds() -> None:
+        async with Cluster(seed, snapshot_threshold=snapshot_threshold) as cluster:
+            cluster.start(*NAMES)
+            await cluster.leader()
+            for _ in range(2):
+                await restore_and_go_on(cluster)
+                serving = []
+                for server in cluster.servers.values():
+                    with contextlib.suppress(RostraError):
+                        await server.machine.has_applied(await server.consensus.read_index(ReadMode.LEASE))
+                        serving.append(server.machine.applied)
+                assert serving
+                assert all(applied == serving[0] for applied in serving)
+                cluster.store.txn(transaction((), [delete(KEYS.cluster)]))
+                await asyncio.sleep(5)
+                await cluster.settled()
+                assert all(server.machine.applied == serving[0] for server in cluster.servers.values())
+
+    run(rounds())
