@@ -90,9 +90,10 @@ def main(argv: Sequence[str], role: str | None) -> int:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             if loaded.settings.keeps_certificates:
                 from rostra.agent.admission.entry import enter
+                from rostra.agent.compose.composition import outside_log
 
                 manager.waiting("admission to the cluster")
-                runner.run(enter(loaded))
+                runner.run(enter(loaded, outside_log(loaded.settings)))
                 manager.starting()
                 loaded = load(argv, os.environ, role=role)
             return runner.run(_Agent(loaded, argv, role, manager).run())

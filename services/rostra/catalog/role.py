@@ -261,7 +261,7 @@ class CatalogRole:
         self.agreement: ServerAgreement | None = None
         admission = self._settings.admission
         members = Members(parts, self.members, self._consensus, self._gossip) if admission is not None else None
-        self.roll_call = RollCall(parts, self.members, admission.credential_lifetime_ns) if admission is not None else None
+        self.roll_call = RollCall(parts, self.members, self._consensus, admission.credential_lifetime_ns) if admission else None
         self.admissions = Admissions(parts, self.members, self._consensus, admission) if admission is not None else None
         self.reports = Reports(parts, self.members) if admission is not None else None
         secrets = self._settings.secrets

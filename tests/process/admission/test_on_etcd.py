@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import re
+import socket
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from rostra.agent.config.values import ALL_ROLES
 from tests.process.harness.etcd import Etcd, started
 from tests.support.waiting import eventually
 
-from .machines import SOON_S, Site, site_in
+from .machines import SOON_S, Machine, Site, site_in
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl"), pytest.mark.timeout(600)]
+
+ALIVE, FAILED = 1, 4
 
 
 @pytest.fixture
@@ -37,10 +41,104 @@ def init(site: Site, name: str) -> Path:
     return site.folder / name
 
 
-def test_servers_that_start_together_form_one_cluster(site: Site) -> None:
+def is_well(machine: Machine) -> None:
+    eventually(lambda: machine.cli("status"), SOON_S, f"{machine.name} is well")
+
+
+def secrets_of(machine: Machine) -> tuple[str, str]:
+    return (machine.data / "admission" / "authority.pem").read_text(), (machine.data / "gossip" / "lan.keyring").read_text()
+
+
+def seen_by(machine: Machine, name: str) -> tuple[str, int]:
+    return next((each["Addr"], each["Status"]) for each in machine.api.get("/v1/agent/members").json() if each["Name"] == name)
+
+
+def node_id(machine: Machine) -> str:
+    return (machine.data / "node-id").read_text()
+
+
+def test_all_servers_lose_their_folders_after_both_secrets_were_changed_and_the_client_follows(site: Site) -> None:
     secrets = init(site, "secrets")
-    servers = [site.machine(name).start(f"-init-from={secrets}/cluster.json") for name in ("s1", "s2")]
+    file = f"-init-from={secrets}/cluster.json"
+    s1, s2 = site.machine("s1").start(file), site.machine("s2").start(file)
     web = site.machine("web").start(f"-invite-file={secrets}/invite").serves()
-    for server in servers:
-        server.serves()
-    eventually(lambda: web.voters() == {"s1", "s2"}, SOON_S)
+    eventually(lambda: s1.serves() and s2.serves().voters() == {"s1", "s2"}, SOON_S)
+    first = secrets_of(web)
+    web.cli("kv", "put", "kept", "as it was")
+    web.cli("rotate", "gossip-key")
+    web.cli("rotate", "authority")
+    present, ids = secrets_of(web), [node_id(s1), node_id(s2)]
+    assert not set(first) & set(present)
+
+    s1.destroy()
+    s2.destroy()
+    s1.processes.clear()
+    s1.start(roles=ALL_ROLES)
+    moved = site.machine("s2").start(file)
+    for server in (s1, moved):
+        eventually(lambda server=server: "took the secrets from the log" in server.output, SOON_S)
+        assert secrets_of(server) == present
+    assert [node_id(s1), node_id(moved)] == ids
+    for machine in (s1, moved, web):
+        is_well(machine.serves())
+    assert web.cli("kv", "get", "kept").strip() == "as it was"
+    assert "took the secrets of the cluster" not in s1.output + moved.output, "they never ran with those of the file"
+    assert "is reserved by node" not in s1.output + moved.output
+    assert len(web.processes) == 1
+
+    moved.kill()
+    web.cli("rotate", "gossip-key")  # it does not wait for a server without a lease
+    assert "only server" in web.run("node", "remove", "s1").stderr
+    moved.start()
+    eventually(lambda: secrets_of(moved) == secrets_of(web) != present, SOON_S)
+
+    moved.serves().destroy()
+    eventually(lambda: all(seen_by(each, "s2") == (moved.host, FAILED) for each in (s1, web)), SOON_S)
+    last = site.machine("s2").start(file).serves()
+    eventually(lambda: all(seen_by(each, "s2") == (last.host, ALIVE) for each in (s1, web)), SOON_S)
+
+
+def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_joins(site: Site) -> None:
+    secrets, other = init(site, "secrets"), init(site, "other")
+    file = f"-init-from={secrets}/cluster.json"
+    first = site.machine("s1").start(file).serves()
+    stranger = site.machine("s2").start(f"-init-from={other}/cluster.json")
+    assert "it is the log of another cluster" in stranger.refusal()
+    assert "etcd has no log at /typo/" in site.machine("s3").start(file, "-etcd-prefix=/typo/").refusal()
+
+    invited = site.machine("s4").start(f"-invite={first.invite(Server=True)}").serves()
+    assert invited.voters() == {"s1", "s4"}
+    twin = site.machine("s4").start(file)
+    eventually(lambda: "a server with this name has a lease" in twin.output, SOON_S)
+    with pytest.raises(ConnectionRefusedError):
+        socket.create_connection((twin.host, site.admission_port)).close()
+    invited.kill()
+    is_well(twin.serves())
+
+    first.cli("node", "remove", "s4")
+    assert first.voters() == {"s1"}
+    assert [each["Node"] for each in first.api.get("/v1/acl/nodes").json()] == ["s1"]
+
+    stranger.start(f"-init-from={other}/cluster.json", "-etcd-prefix=/other/")
+    eventually(lambda: "took the secrets from the log" in stranger.output, SOON_S)
+    stranger.kill()
+    assert "it is the log of another cluster" in stranger.start("-server").refusal()
+
+
+def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site, etcd: Etcd) -> None:
+    secrets, backup = init(site, "secrets"), site.folder / "saved.snap"
+    file = f"-init-from={secrets}/cluster.json"
+    from_backup = (f"-init-from={backup}", f"-backup-key-file={secrets}/backup.key", "-hcl=etcd { first_index = 1000000 }")
+    old, new = site.machine("s1").start(file), site.machine("s2")
+    web = site.machine("web").start(f"-invite-file={secrets}/invite").serves()
+    web.cli("kv", "put", "kept", "as it was")
+    web.cli("rotate", "authority")
+    old.serves().cli("snapshot", "save", str(backup))
+    old.destroy()
+    assert "it has a cluster already" in new.start(*from_backup).refusal()
+
+    etcd.ctl("del", "--prefix", "/rostra/")
+    new.start().serves()
+    old.start(file).serves()
+    assert web.serves().cli("kv", "get", "kept").strip() == "as it was"
+    assert secrets_of(old) == secrets_of(web)

@@ -7,6 +7,7 @@
 ``exchange`` the messages of the admission port, and its client
 ``port``     the listener of a server, which takes callers without a certificate
 ``from_backup`` copies the backup of ``-init-from``, and takes its secrets
+``from_log`` takes the secrets from a log on etcd; ``log_rules`` decides whether the server may start on it
 ``office``   answers its requests
 ``renewal``  renews the certificate while the node runs
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when

@@ -11,7 +11,7 @@ import os
 import shlex
 import uuid
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rostra.agent.admission.exchange import Admit
 from rostra.agent.admission.keys import NodeKeys, new_authority
@@ -33,14 +33,18 @@ from rostra.common.model.admission import Heritage
 from rostra.common.shared_folder import is_in_consuls
 from rostra.errors import RostraError
 
+if TYPE_CHECKING:
+    from rostra.agent.admission.from_log import OpenLog
+
 log = logging.getLogger("rostra.agent")
 
 LOOK_S: Final = 0.1
 GOSSIP_KEY_BYTES: Final = 32
 
 
-async def enter(loaded: Loaded) -> None:
-    """Returns when the data folder has all that the roles need. The caller must then load the settings again. Raises ``RostraError``."""
+async def enter(loaded: Loaded, open_log: OpenLog | None = None) -> None:
+    """Returns when the data folder has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
+    ``open_log`` is for a server whose log is not in its data folder."""
     settings, keys = loaded.settings, NodeKeys(loaded.settings)
     admission, folder = settings.admission, keys.folder
     last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
@@ -52,12 +56,15 @@ async def enter(loaded: Loaded) -> None:
         held = DataFolder(folder.data, ["gossip"])
         try:
             if not last.exists():  # another process may have had the lock
-                await _first_start(loaded, keys)
+                await _first_start(loaded, keys, held, open_log)
         finally:
             held.release()
     elif admission.is_on:
         for pool in ("lan", "wan") if settings.server.enabled else ("lan",):
             keys.gossip_keys(pool)  # without them, gossip would run unencrypted
+        if open_log is not None and (papers := folder.read_papers()) is not None:
+            async with open_log(papers.datacenter) as reader:
+                await reader.check(papers)
 
 
 def new_heritage(domain: str) -> Heritage:
@@ -85,7 +92,7 @@ def _refuse_used_folder(settings: Settings) -> None:
         raise RostraError(f"{flag}: the data folder {data} belongs to a cluster already, which stays as it is: use an empty folder")
 
 
-async def _first_start(loaded: Loaded, keys: NodeKeys) -> None:
+async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None) -> None:
     settings = loaded.settings
     if not settings.admission.is_on:
         _begin_auto_encrypt(settings, keys)
@@ -93,7 +100,9 @@ async def _first_start(loaded: Loaded, keys: NodeKeys) -> None:
         raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
     elif settings.admission.init:
         await _refuse_second_cluster(settings)
-        _begin_cluster(loaded, keys)
+        await _begin_cluster(loaded, keys, open_log)
+    elif open_log is not None:
+        await _enter_by_log(settings, keys, data, open_log)
     elif (file := settings.admission.cluster_file) is not None:
         await _join_or_begin(settings, keys, file)
     else:
@@ -127,22 +136,48 @@ async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile) 
     if not settings.server.voters_expected or await Newcomer(settings, invite).finds_cluster():
         await _join(settings, keys, invite)
         return
-    _inherit(keys, file.heritage, file.datacenter)
-    papers = Papers(
-        node=settings.identity.node_name,
-        datacenter=file.datacenter,
-        domain=invite.domain,
-        is_server=True,
-        fingerprint=invite.fingerprint,
-        token=_chosen_secret(keys.folder.token, settings.identity.node_name),
-        first_tokens=file.tokens,
-    )
-    keys.folder.write_papers(papers)
-    keys.folder.token.unlink()
+    _begin_from_file(settings, keys, file, file.heritage)
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
-def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
+async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, open_log: OpenLog) -> None:
+    """The log outlives all servers, so it comes first. A cluster that answers without that log shows that the settings are wrong."""
+    file = settings.admission.cluster_file
+    invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
+    async with open_log(invite.datacenter) as reader:
+        first_secrets = None
+        if file is not None and (await reader.has_log() or not await Newcomer(settings, invite).finds_cluster()):
+            first_secrets = file.heritage
+        place = await reader.place_for(settings.identity.node_name, invite, first_secrets=first_secrets)
+    if place.node_id:
+        data.keep_node_id(place.node_id)
+    if file is None:
+        await _join(settings, keys, invite)
+    else:
+        _begin_from_file(settings, keys, file, place.secrets, place.cluster_id)
+        log.info("took the secrets from the log in etcd", extra={"epoch": place.secrets.epoch})
+
+
+def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: Heritage, cluster_id: str = "") -> None:
+    """The server needs no admission: it has the key of the authority, and stores its record itself."""
+    _inherit(keys, secrets, file.datacenter)
+    papers = Papers(
+        node=settings.identity.node_name,
+        datacenter=file.datacenter,
+        domain=file.heritage.domain,
+        is_server=True,
+        fingerprint=file.heritage.fingerprints[0],
+        token=_chosen_secret(keys.folder.token, settings.identity.node_name),
+        epoch=secrets.epoch,
+        authorities=secrets.fingerprints,
+        first_tokens=file.tokens,
+        cluster_id=cluster_id,
+    )
+    keys.folder.write_papers(papers)
+    keys.folder.token.unlink()
+
+
+async def _begin_cluster(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | None) -> None:
     settings = loaded.settings
     if settings.admission.init_from:
         from rostra.agent.admission.from_backup import secrets_in_backup
@@ -150,6 +185,9 @@ def _begin_cluster(loaded: Loaded, keys: NodeKeys) -> None:
         heritage, datacenter = secrets_in_backup(loaded)
     else:
         heritage, datacenter = new_heritage(settings.dns.domain), settings.identity.datacenter
+    if open_log is not None:
+        async with open_log(datacenter) as reader:
+            await reader.begin_with(heritage)
     _inherit(keys, heritage, datacenter)
     admin = settings.acl.tokens.initial_management or str(uuid.uuid4())
     replace_file(keys.folder.admin_env, f"export CONSUL_HTTP_TOKEN={shlex.quote(admin)}\n{_address_line(settings)}".encode())

@@ -17,7 +17,7 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
-from rostra.common.model.admission import Heritage, fingerprint_of
+from rostra.common.model.admission import Heritage
 from rostra.common.rpc.caller import CLIENT
 from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
@@ -88,9 +88,7 @@ class Office:
             answer = self._for_client(secrets or reports.secrets(), request, reports.own_address(request.node, request.advertised, host))
         if secrets is None:
             return answer
-        return replace(
-            answer, epoch=secrets.epoch, authorities=tuple(map(fingerprint_of, (secrets.authority, *secrets.former_authorities)))
-        )
+        return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints)
 
     def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str) -> Answer:
         chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, self._keys.lifetime)

@@ -27,6 +27,7 @@ from rostra.common.rpc.rates import RateSettings
 from rostra.v1 import gossip_pb2_grpc
 
 if TYPE_CHECKING:
+    from rostra.agent.admission.from_log import OpenLog
     from rostra.consensus.etcd.role import EtcdRole
     from rostra.consensus.raft.role import ConsensusRole
 
@@ -45,6 +46,15 @@ LATE: Final = {
 def load_early(roles: Sequence[str]) -> None:
     for module in (module for role in ("", *roles) for module in LATE.get(role, ())):
         import_module(module)
+
+
+def outside_log(settings: Settings) -> OpenLog | None:
+    """For ``enter``. None unless this process admits a server whose log is not in its data folder."""
+    if not (settings.admission.is_on and settings.server.enabled and settings.etcd.is_on and "gossip" in settings.roles.run):
+        return None
+    from rostra.agent.compose.etcd import open_log
+
+    return partial(open_log, settings)
 
 
 def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:

@@ -5,16 +5,18 @@ from __future__ import annotations
 import logging
 import random
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import grpc
 from grpc import aio
 
 from rostra.agent.assembly import Assembly
-from rostra.agent.config.settings import Etcd
+from rostra.agent.config.settings import Etcd, Settings
+from rostra.agent.tls.credentials import restrict_grpc
 from rostra.agent.tls.material import etcd_lifetimes, utc_now
 from rostra.common.durable import sync_folder
 from rostra.common.model.addresses import host_port
@@ -26,9 +28,13 @@ from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.members import Members
 from rostra.consensus.etcd.methods import get
 from rostra.consensus.etcd.role import EtcdRole, EtcdSettings
+from rostra.consensus.etcd.visitor import Visitor
 from rostra.consensus.storage.lmdb_store import LOG_FILE
 from rostra.consensus.storage.recovery import FILE
 from rostra.errors import ConfigError, RostraError
+
+if TYPE_CHECKING:
+    from rostra.agent.admission.from_log import LogReader
 
 log = logging.getLogger("rostra.agent")
 
@@ -43,7 +49,7 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
     assembly.etcd_files = files = EtcdFiles(etcd, assembly.rng)
     members = files.members
     role_settings = EtcdSettings(
-        prefix=etcd.prefix or f"/rostra/{identity.datacenter}/",
+        prefix=_prefix(etcd, identity.datacenter),
         server_address=host_port(identity.address, settings.ports.server),
         first_index=etcd.first_index or 1,
         compact=etcd.compact,
@@ -57,6 +63,20 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
     if assembly.path is not None:
         role.former = FormerLog(assembly.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)
     return role
+
+
+@asynccontextmanager
+async def open_log(settings: Settings, datacenter: str) -> AsyncIterator[LogReader]:
+    """The log on etcd, for an admitted server whose roles have not started."""
+    from rostra.agent.admission.from_log import LogReader  # it imports the catalog
+
+    restrict_grpc(settings.tls)
+    etcd, rng = settings.etcd, random.Random()
+    members = EtcdFiles(etcd, rng).members
+    try:
+        yield LogReader(Visitor(members, _prefix(etcd, datacenter), first_index=etcd.first_index or 1, rng=rng))
+    finally:
+        await members.close()
 
 
 class EtcdFiles:
@@ -123,6 +143,10 @@ class FormerLog:
         former.rename(kept)
         sync_folder(self._folder)
         log.warning("the log is now on etcd; the former Raft log is not used", extra={"kept": kept})
+
+
+def _prefix(etcd: Etcd, datacenter: str) -> str:
+    return etcd.prefix or f"/rostra/{datacenter}/"
 
 
 def _connector(pems: Sequence[bytes]) -> Callable[[str], aio.Channel]:

@@ -3,6 +3,7 @@
 ``admissions``  makes invitations, and decides who joins
 ``members``     lists the admitted nodes, and removes one
 ``roll_call``   the leader ends silent records, and deregisters the nodes that have none
+``leases``      the records of servers whose engine keeps no list of absent members
 ``reports``     records that a member has reported
 ``secrets``     keeps the secrets of the cluster in the log, and leads their changes
 ``steps``       the steps of a change, and whom each waits for

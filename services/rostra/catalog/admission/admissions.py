@@ -16,6 +16,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.admission.leases import may_store_record
 from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, is_admitted_server, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
@@ -176,7 +177,7 @@ class Admissions:
                 await self._parts.driver.publications.changed((ACCESS_TOPIC,))
             try:
                 await self._reads.wait(Consistency.DEFAULT)
-                if (command := self._own_token_command()) is not None and await self._is_in_raft():
+                if (command := self._own_token_command()) is not None and await self._may_store_record():
                     await self._parts.writes.write(command)
             except RostraError as error:
                 log.debug("the token of this node cannot be stored yet", extra={"reason": error})
@@ -203,10 +204,14 @@ class Admissions:
         now_ns = self._clock_ns()
         return any(abs(each - created_ns) < ARRIVAL_NS for each in (self._parts.driver.state.time_at(now_ns), now_ns))
 
-    async def _is_in_raft(self) -> bool:
-        if self._parts.leadership.current.is_leader:
+    async def _may_store_record(self) -> bool:
+        identity = self._parts.identity
+        record = self._store.access.member(identity.name)
+        is_taken = record is not None and record.secret_id != self._settings.own_secret
+        if self._parts.leadership.current.is_leader and not is_taken:
             return True
-        return any(each.node_id == self._parts.identity.id for each in (await self._consensus.get_configuration()).members)
+        configuration, status = await self._consensus.get_configuration(), await self._consensus.get_status()
+        return may_store_record(configuration, identity, status.store_id, is_taken=is_taken)
 
     def _own_token_command(self) -> AdmitNode | NoteMember | None:
         identity, settings, store = self._parts.identity, self._settings, self._store

@@ -118,11 +118,16 @@ def _admits(token: Token) -> bool:
 
 
 def _require_quorum(configuration: Configuration, name: str) -> None:
-    """Raises ``Conflict`` if the node votes, and the leader does not hear a majority of the other voters."""
+    """Raises ``Conflict`` if the node votes, and the leader does not hear a majority of the other voters. An engine with its own
+    quorum needs only one other server."""
     voters: list[RaftMember] = [each for each in configuration.members if each.voter]
     others = [each for each in voters if fold(each.node_name) != fold(name)]
     heard = sum(each.node_id == configuration.leader_id or not is_lost(each) for each in others)
-    if len(others) < len(voters) and heard <= len(others) // 2:
+    if len(others) == len(voters):
+        return
+    if configuration.engine and not others:
+        raise Conflict(f"{name} is the only server that runs: first start another one")
+    if not configuration.engine and heard <= len(others) // 2:
         raise Conflict(
             f"without {name} the cluster would have no quorum: {heard} of the other {len(others)} voters answer. "
             "First add a server, or remove one that has failed"

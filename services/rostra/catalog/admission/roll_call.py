@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Set
 from typing import Final
 
 from rostra.catalog import metrics
+from rostra.catalog.admission.leases import FormerServers
 from rostra.catalog.cluster.absences import Absences
-from rostra.catalog.cluster.admitted import is_stranger, membership_of
+from rostra.catalog.cluster.admitted import is_admitted_server, is_stranger, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import Store, fold
 from rostra.common.model.access import AccessKind, RemoveAccess, Token
+from rostra.common.model.admission import node_accessor
 from rostra.common.model.authors import LEADER
 from rostra.common.model.catalog import SERF_HEALTH, Deregistration
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.topics import NODES
+from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.rpc.time_slices import in_slices
 from rostra.common.telemetry import troubles
 from rostra.errors import RostraError
@@ -26,16 +30,20 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
+TURNS_FOR_LEASES: Final = 60
+"""The leases of servers are compared with their records once in so many intervals."""
 NEVER_NS: Final = 2**63
 
 
 class RollCall:
-    """Ends the records of clients that have not reported for ``lifetime_ns``, deregisters the nodes that have no record, and reports
-    strangers in gossip. It also wakes the leader loop, because a member may fit when its node or its record has changed."""
+    """Ends the records of clients that have not reported for ``lifetime_ns`` and of servers without a lease, deregisters the nodes that
+    have no record, and reports strangers in gossip. It also wakes the leader loop, because a member may fit when its node or its record
+    has changed."""
 
-    def __init__(self, parts: CatalogParts, members: MemberTracker, lifetime_ns: int) -> None:
+    def __init__(self, parts: CatalogParts, members: MemberTracker, consensus: ConsensusClient, lifetime_ns: int) -> None:
         self._parts = parts
         self._members = members
+        self._consensus = consensus
         self._lifetime_ns = lifetime_ns
         self._compared: object = None
         self._listened: object = None
@@ -44,13 +52,16 @@ class RollCall:
         self._ended: Set[str] = frozenset()
         self._strangers: list[str] = []
         self._waits: Absences[str] = Absences()
+        self._former_servers = FormerServers()
 
     async def run(self) -> None:
         """Runs until cancelled."""
         try:
-            while True:
+            for turn in itertools.count(1):
                 await asyncio.sleep(INTERVAL_S)
                 try:
+                    if turn % TURNS_FOR_LEASES == 0:
+                        await self._end_former_servers()
                     await self._look()
                 except RostraError as error:
                     log.debug("the records of the nodes cannot be compared now", extra={"reason": error})
@@ -105,6 +116,19 @@ class RollCall:
             metrics.ENDED_MEMBERS.labels("expired").inc()
             log.warning("removed a node that has not reported for credential_lifetime", extra={"node": name})
         self._next_end_ns = next_end_ns
+
+    async def _end_former_servers(self) -> None:
+        """Every server keeps the time, so that a change of the leader does not restart it."""
+        configuration, store = await self._consensus.get_configuration(), self._store
+        servers = [name for name in store.access.tokens.members if is_admitted_server(store, name)] if configuration.engine else []
+        records = {name: record.modify_index for name in servers if (record := store.access.member(name)) is not None}
+        leadership = self._parts.leadership.current
+        for name in self._former_servers.look(records, configuration, asyncio.get_running_loop().time()):
+            if leadership.is_leader:
+                command = RemoveAccess(AccessKind.TOKEN, node_accessor(name))
+                await self._parts.writes.write(command, only_in_term=leadership.term, author=LEADER)
+                metrics.ENDED_MEMBERS.labels("expired").inc()
+                log.info("removed a server that has had no lease for an hour", extra={"node": name})
 
     def _end_of(self, record: Token) -> int:
         """No report is noted before the log has the secrets. A record from a backup has the time of another log."""

@@ -4,6 +4,7 @@
 ``command_writer``  proposes commands to consensus, and answers them when this catalog has applied them
 ``author_gate``     whether commands get their author
 ``driver``          receives committed entries from consensus and applies them; ``discarded`` frees old keys
+``replay``          builds the state of a log once, for a server that has not started
 ``replaced_log``    before each new attachment: whether consensus still has the log that the state was made of
 ``handover``        reports the applied index to consensus, and sends it snapshots
 ``publications``    publishes the changes of watched topics, and wakes blocking queries; with ``watched_keys``

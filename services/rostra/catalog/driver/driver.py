@@ -221,7 +221,7 @@ class CatalogDriver:
 
     def _read(self, entry: CommittedEntry) -> ReadCommand | None:
         """The command of an entry. None if it has none. Raises ``UnknownCommand``."""
-        return (self._command_of(entry.data) or _decode(entry)) if entry.data else None
+        return (self._command_of(entry.data) or decode_entry(entry)) if entry.data else None
 
     def _publish(self) -> None:
         """Publishes what was applied, and then its results. The order matters: a result promises that reads show the write."""
@@ -302,7 +302,7 @@ class CatalogDriver:
             self._replace(CatalogState(), another_cluster=True)
 
 
-def _decode(entry: CommittedEntry) -> ReadCommand:
+def decode_entry(entry: CommittedEntry) -> ReadCommand:
     """Raises ``UnknownCommand``."""
     try:
         message = command_pb2.Command.FromString(entry.data)

@@ -30,6 +30,8 @@ class Papers(msgspec.Struct, frozen=True, kw_only=True):
     authorities: tuple[bytes, ...] = ()
     """The fingerprints of the present authority and of former ones. ``fingerprint`` stays that of the admission."""
     first_tokens: FirstTokens = FirstTokens()
+    cluster_id: str = ""
+    """The ID of the log on etcd that this server has taken its secrets from."""
 
     def knows(self, fingerprint: bytes) -> bool:
         """Whether this is an authority of the node's cluster."""

@@ -72,6 +72,11 @@ class Heritage(Struct, frozen=True, rename="pascal", omit_defaults=True):
         """The authorities whose certificates are accepted."""
         return (self.authority, *self.former_authorities[: self.trusts_former])
 
+    @property
+    def fingerprints(self) -> tuple[bytes, ...]:
+        """The fingerprints of the present authority and of the former ones."""
+        return tuple(map(fingerprint_of, (self.authority, *self.former_authorities)))
+
     def __repr__(self) -> str:
         return "Heritage()"
 

@@ -20,6 +20,7 @@ The services on top of it:
 ``machines``     the attached state machines
 ``membership``   the servers, for operators
 ``role``         the role, in the place of ``rostra.consensus.raft.role``
+``visitor``      reads the log, and gives an empty one its first command, before the role starts
 
 The calls to etcd:
 

@@ -1,0 +1,70 @@
+"""The log for a server whose roles have not started. A visitor has no lease, so it is no member and never leads."""
+
+from __future__ import annotations
+
+import random
+import secrets
+import time
+from collections.abc import AsyncIterator, Sequence
+
+from rostra.common.model.consensus import AttachEvent, Entries, SnapshotData, SnapshotStart
+from rostra.consensus.core.model import PeerId
+from rostra.consensus.etcd.access import Access
+from rostra.consensus.etcd.follow import Follower
+from rostra.consensus.etcd.keys import NONCE_BYTES, Cluster, Keys, decode_record
+from rostra.consensus.etcd.levels import raise_level
+from rostra.consensus.etcd.log import append_request, next_batch
+from rostra.consensus.etcd.methods import get
+from rostra.consensus.etcd.snapshots import Snapshots
+from rostra.consensus.etcd.state import State
+from rostra.consensus.service.convert import committed
+from rostra.errors import Unavailable
+from rostra.version import COMMAND_LEVEL
+
+
+class Visitor:
+    """``read`` and ``append`` need a running ``run``. The methods raise the errors of ``Access``."""
+
+    def __init__(self, access: Access, prefix: str, *, first_index: int, rng: random.Random) -> None:
+        self.prefix = prefix
+        self._access = access
+        self._state = State(Keys(prefix), PeerId("", ""), COMMAND_LEVEL)
+        self._follower = Follower(self._state, access, level=COMMAND_LEVEL, first_index=first_index, rng=rng)
+
+    @property
+    def server_names(self) -> Sequence[str]:
+        """The names of the servers that have a lease."""
+        return [server.name for server in self._state.servers.values()]
+
+    async def cluster_id(self, within_s: float) -> str:
+        """Asks etcd for the ID of the log, and changes nothing. Empty if there is no log."""
+        found = await self._access.range(get(self._state.keys.cluster).request_range, within_s=within_s)
+        return decode_record(found.kvs[0], Cluster).id if found.kvs else ""
+
+    async def run(self) -> None:
+        """Follows the log until cancelled. Creates it if there is none."""
+        await self._follower.run()
+
+    async def read(self, within_s: float) -> AsyncIterator[AttachEvent]:
+        """Yields the newest snapshot, if there is one, and then all later entries."""
+        await self._follower.caught_up()
+        if not await self._follower.read_to_end(within_s):
+            raise Unavailable("the log in etcd has changed while it was read")
+        state = self._state
+        newest, last_index = state.newest, state.log.last_index
+        covered = 0 if newest is None else newest.index
+        entries = state.log.slice(covered + 1, last_index + 1) if covered < last_index else ()
+        if newest is not None:
+            yield SnapshotStart(state.cluster_id, newest.index, newest.term, newest.time_ns)
+            async for chunk in Snapshots(state, self._access, trailing=0, compact=False).read(newest):
+                yield SnapshotData(chunk, last=False)
+            yield SnapshotData(b"", last=True)
+        yield Entries(committed(entries), last_index)
+
+    async def append(self, command: bytes, *, level: int, after_index: int) -> None:
+        """Appends the command only if the log still ends at ``after_index``. The caller must read the log to learn the outcome."""
+        state, held = self._state, self._state.log
+        await raise_level(state, self._access, level, COMMAND_LEVEL)
+        if state.is_current and held.last_index == after_index:
+            batch = next_batch(held, secrets.token_bytes(NONCE_BYTES), [command], state.level, held.last_time_ns, time.time_ns())
+            await self._access.txn(append_request(state.keys, held, batch))
