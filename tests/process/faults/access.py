@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ..harness.http import Json
 
+PRIMARY: Final = "dc1"
+FAR: Final = "dc2"
+"""The second datacenter, which copies the tokens."""
+REPLICATION: Final = "replication"
+"""The token with which it does so, and its policy."""
 SERVICE: Final = "web"
 """What every client offers."""
 PROGRAMS: Final = "programs"
@@ -33,10 +38,17 @@ def other_name(node: str) -> str:
     return node[:-1] if node.lower().endswith("x") else node + ("X" if node.isupper() else "x")
 
 
-def settings_of(node: str) -> str:
-    owners = {"initial_management": "operator", "agent": node, "dns": "dns", "config_file_service_registration": SERVICE}
+def settings_of(node: str, *, is_far: bool) -> str:
+    """For an agent that is set up by hand."""
+    owners = {"agent": node, "dns": "dns", "config_file_service_registration": SERVICE}
+    owners |= {"replication": REPLICATION} if is_far else {"initial_management": "operator"}
     tokens = " ".join(f'{use} = "{secret_of(owner)}"' for use, owner in owners.items())
-    return f'acl {{ enabled = true default_policy = "deny" down_policy = "extend-cache" tokens {{ {tokens} }} }}'
+    policies = 'default_policy = "deny" down_policy = "extend-cache" enable_token_replication = true'
+    return f'primary_datacenter = "{PRIMARY}" acl {{ enabled = true {policies} tokens {{ {tokens} }} }}'
+
+
+SECURE_SETTINGS: Final = f'acl {{ tokens {{ config_file_service_registration = "{secret_of(SERVICE)}" }} }}'
+"""An admitted agent gets its other tokens from the cluster."""
 
 
 def token(name: str, **rights: Json) -> Json:
@@ -44,13 +56,32 @@ def token(name: str, **rights: Json) -> Json:
     return {"AccessorID": accessor_of(name), "SecretID": secret_of(name), **(rights or {"Policies": [{"Name": "load"}]})}
 
 
-def first_requests(nodes: Iterable[str]) -> Iterator[tuple[str, Json]]:
+def service_token(name: str) -> Json:
+    return token(name, ServiceIdentities=[{"ServiceName": SERVICE}])
+
+
+def replication_token() -> Json:
+    return token(REPLICATION, Policies=[{"Name": REPLICATION}])
+
+
+def requests_for_programs() -> Iterator[tuple[str, Json]]:
     """Paths and bodies of what the operator creates in a new cluster."""
     yield "/v1/acl/policy", {"Name": "load", "Rules": LOAD_RULES}
     yield "/v1/acl/token", token("load")
+    yield "/v1/acl/token", service_token(SERVICE)
+
+
+def requests_for_operator() -> Iterator[tuple[str, Json]]:
+    """A secure cluster has chosen its first management token itself."""
+    yield "/v1/acl/token", token("operator", Policies=[{"Name": "global-management"}])
+
+
+def requests_for_agents(datacenters: Mapping[str, str]) -> Iterator[tuple[str, Json]]:
+    """For agents that are set up by hand. ``datacenters`` has that of each node."""
     yield "/v1/acl/token", token("dns", TemplatedPolicies=[{"TemplateName": "builtin/dns"}])
-    yield "/v1/acl/token", token(SERVICE, ServiceIdentities=[{"ServiceName": SERVICE}])
-    for node in nodes:
+    yield "/v1/acl/policy", {"Name": REPLICATION, "Rules": 'acl = "write"'}
+    yield "/v1/acl/token", replication_token()
+    for node, datacenter in datacenters.items():
         names = (node.upper(), other_name(node), other_name(node).upper())
         yield "/v1/acl/policy", {"Name": node, "Rules": " ".join(f'node "{name}" {{ policy = "write" }}' for name in names)}
-        yield "/v1/acl/token", token(node, NodeIdentities=[{"NodeName": node, "Datacenter": "dc1"}], Policies=[{"Name": node}])
+        yield "/v1/acl/token", token(node, NodeIdentities=[{"NodeName": node, "Datacenter": datacenter}], Policies=[{"Name": node}])

@@ -22,9 +22,9 @@ import dns.rdatatype
 from rostra.client.connection import Connection
 
 from ..harness.http import Json
-from .access import SERVICE, acting_as
+from .access import PRIMARY, SERVICE, acting_as
+from .agent import HTTP_PORT, Agent
 from .checks import VALID
-from .fleet import HTTP_PORT, Agent
 from .history import Call, History, Kind
 from .truth import instance_at, verdicts_in
 from .values import label_of
@@ -58,8 +58,21 @@ class Calls:
         for connection in itertools.chain(*self._idle.values()):
             connection.close()
 
-    async def ask(self, agent: Agent, method: str, path: str, token: str = "load", body: Json = b"", within_s: float = LIMIT_S) -> Answer:
-        """``token`` is the name of one. A ``body`` that is not bytes is sent as JSON."""
+    async def ask(
+        self,
+        agent: Agent,
+        method: str,
+        path: str,
+        token: str = "load",
+        body: Json = b"",
+        within_s: float = LIMIT_S,
+        *,
+        is_local: bool = False,
+    ) -> Answer:
+        """``token`` is the name of one. A ``body`` that is not bytes is sent as JSON. An agent of the second datacenter is asked about the
+        primary one, unless ``is_local``."""
+        if agent.is_far and not is_local:
+            path += f"{'&' if '?' in path else '?'}dc={PRIMARY}"
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         try:
             async with asyncio.timeout(within_s), self._connection(agent) as connection:
@@ -114,20 +127,19 @@ class Calls:
         """Records whether the token is accepted."""
         began = self._history.now_s()
         answer = await self.ask(agent, "GET", path, token, **more)
-        is_refused = answer.status == 403 and "no server answers" not in answer.problem
-        self.note(Kind.USE, agent, token, began, "" if answer.problem else VALID, problem="" if is_refused else answer.problem)
+        self.note(Kind.USE, agent, token, began, "" if answer.problem else VALID, problem="" if answer.status == 403 else answer.problem)
 
     async def status(self, agent: Agent) -> str:
         """What ``rostra status`` says: ``WELL``, or what is not well, or why there is no answer."""
         began = self._history.now_s()
-        answer = await self.ask(agent, "GET", "/v1/console/status", "operator")
+        answer = await self.ask(agent, "GET", "/v1/console/status", "operator", is_local=True)
         said = "" if answer.problem else verdicts_in(answer.body)
         self.note(Kind.STATUS, agent, agent.node, began, said, problem=answer.problem)
         return said or answer.problem
 
     async def look_up(self, agent: Agent, qtype: str) -> tuple[str, str]:
         """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""
-        question = dns.message.make_query(f"{SERVICE}.service.consul.", qtype, flags=0, use_edns=0)
+        question = dns.message.make_query(f"{SERVICE}.service.{PRIMARY + '.' if agent.is_far else ''}consul.", qtype, flags=0, use_edns=0)
         try:
             answer = await dns.asyncquery.udp(question, agent.host.client_address, port=8600, timeout=DNS_LIMIT_S)
         except (dns.exception.DNSException, OSError) as error:

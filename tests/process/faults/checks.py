@@ -11,10 +11,23 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from .history import Call, Fault, History, Kind, Term
-from .schedule import CLOCKS, DISKS, FILL_ETCD, HANGING_DISKS, INTRUDERS, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS
+from .schedule import (
+    CLOCKS,
+    CUT_OFF,
+    DISKS,
+    FILL_ETCD,
+    FULL_ETCD,
+    HANGING_DISKS,
+    INTRUDERS,
+    NETWORK,
+    PUT_BACK,
+    RESTORE_ETCD,
+    SOME_STAY_OFF,
+    TOKENS,
+)
 from .truth import WELL
 
-CLEAR: Final = re.compile(r"(5\d\d|429) \S|403 .*no server answers")
+CLEAR: Final = re.compile(r"(5\d\d|429) \S")
 NO_ROOM: Final = re.compile(r"429 .*(disk|space)|.*database space exceeded", re.IGNORECASE)
 SESSION_LIVES: Final = "its session lives"
 """The problem of a lost lock whose session has not ended."""
@@ -41,7 +54,7 @@ def reads_are_linearizable(history: History) -> list[str]:
     After storage was put back, the order continues from the copy, and only stale reads may show what was undone, until the fault is over.
     """
     problems = []
-    put_back = [fault for fault in history.faults if fault.name == PUT_BACK]
+    put_back = [fault for fault in history.faults if fault.name in (PUT_BACK, RESTORE_ETCD)]
     for era in history.eras(Kind.READ, Kind.STALE_READ, Kind.WATCH, Kind.WRITE):
         for register, calls in _by_subject(era).items():
             fresh = [call for call in calls if call.kind is not Kind.STALE_READ]
@@ -140,6 +153,17 @@ def dns_forgets_the_dead(history: History) -> list[str]:
         for call in history.of(Kind.DNS)
         if absence.known_s < call.began_s and call.ended_s < absence.until_s and absence.address in call.value.split()
     ]
+
+
+def dns_keeps_the_living(history: History) -> list[str]:
+    """While one server is cut off, and while it returns, every other agent gives the addresses that DNS gave before."""
+    problems = []
+    answers = [call for call in history.of(Kind.DNS) if call.is_certain]
+    for fault in (fault for fault in history.faults if fault.name in CUT_OFF):
+        before = [call.value for call in answers if call.ended_s < fault.began_s][-1:]
+        during = [call for call in answers if _is_troubled([fault], call.began_s, call.ended_s) and call.agent not in fault.agents]
+        problems += [f"{call}, not {right!r} ({fault.name})" for right in before for call in during if call.value != right]
+    return problems
 
 
 def intruders_change_nothing(history: History) -> list[str]:
@@ -294,14 +318,14 @@ def status_admits_wrong_answers(history: History) -> list[str]:
 
 def the_log_leaves_room(history: History) -> list[str]:
     """The data is a few MB, however often it is rewritten. So no write is refused for its disk, unless a fault filled or stalled one."""
-    filled = [fault for fault in history.faults if fault.name in (*DISKS, *HANGING_DISKS, FILL_ETCD)]
+    filled = [fault for fault in history.faults if fault.name in (*DISKS, *HANGING_DISKS, FILL_ETCD, FULL_ETCD)]
     refused = [call for call in history.calls if NO_ROOM.match(call.problem)]
     return [f"{call}, although nobody else filled a disk" for call in refused if not _is_troubled(filled, call.began_s, call.ended_s)]
 
 
 def errors_are_clear(history: History) -> list[str]:
-    """What is answered in trouble is a server's error with a text, or when to come back (429), never that the caller is wrong. Only
-    an agent that has not seen a token since its start refuses it, and says that no server answers."""
+    """What is answered in trouble is a server's error with a text, or when to come back (429), never that the caller is wrong. Clients
+    repeat a request after the first two, but not after 403."""
     problems = [call for call in history.calls if call.problem[:1].isdigit()]
     return [f"{call} is no clear error" for call in problems if not CLEAR.match(call.problem)]
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
 from tests.support.pressure import extra_s
@@ -11,9 +12,10 @@ from tests.support.pressure import extra_s
 from ..harness.http import Json
 from . import checks, truth
 from .access import SERVICE
+from .agent import Agent
 from .calls import Answer, Calls
 from .checks import VALID, WRONG_S
-from .fleet import SPARE, Agent, Fleet
+from .fleet import SPARE, Fleet
 from .history import History, Kind
 from .load import FLOODED, LARGE, PAST, REGISTERS, STATUS_S, TOKEN_USES, Load
 from .locks import KEPT, holder_in
@@ -27,6 +29,9 @@ WELL_LIMIT_S: Final = 90.0
 """A trouble may show for a minute after its cause is gone."""
 WATCH_ON_S: Final = 6 * STATUS_S
 PAUSE_S: Final = 1.0
+RAFT: Final = "/v1/operator/raft/configuration"
+FORWARDED: Final = 12
+"""Calls to the primary datacenter that must all succeed. With a few, each could miss a bad server by chance."""
 SHOWN: Final = 4
 """Differences of each agent in a message."""
 
@@ -44,6 +49,21 @@ class Comparison:
         self._calls = calls
         self._load = load
         self._tokens_since_s = self._began_s = 0.0
+        self._disabled: list[Agent] = []
+        """Servers that run and cannot do their work. They are not asked, and need no vote."""
+        self._unreachable: list[Agent] = []
+        """Those of them that the other agents must take for dead."""
+
+    @contextlib.contextmanager
+    def without(self, server: Agent, *, is_reachable: bool) -> Iterator[None]:
+        """The other agents must be right although this server cannot do its work."""
+        self._disabled, self._unreachable = [server], [] if is_reachable else [server]
+        yield
+        self._disabled, self._unreachable = [], []
+
+    @property
+    def _asked(self) -> list[Agent]:
+        return [agent for agent in self._fleet.everywhere if agent.is_on and agent not in self._disabled]
 
     async def until_true(self, limit_s: float = LIMIT_S) -> str:
         """Returns the difference that was seen last, if any. Raises ``Untrue`` after ``limit_s``, which is longer on an overrun machine."""
@@ -58,13 +78,13 @@ class Comparison:
                     off = " ".join(agent.name for agent in self._fleet.all if not agent.is_on) or "none"
                     raise Untrue("\n  ".join([f"not true after {waited_s:.0f} s (limit {limit_s:.0f} s, machines off: {off})", *found]))
                 await asyncio.sleep(PAUSE_S)
-        if len(self._fleet.living) == len(self._fleet.all):
+        if self._asked == self._fleet.everywhere:
             self._tokens_since_s = began
         return wanting
 
     async def until_well(self) -> None:
         """For a cluster in which nothing is wrong. A status that never says so could not be caught at a false claim. Raises ``Untrue``."""
-        began, agents = self._history.now_s(), self._fleet.all
+        began, agents = self._history.now_s(), self._fleet.everywhere
         while True:
             said = await asyncio.gather(*map(self._calls.status, agents))
             if not (found := [f"at {agent.name}: {text}" for agent, text in zip(agents, said, strict=True) if text != truth.WELL]):
@@ -100,7 +120,7 @@ class Comparison:
 
     async def catalogs(self) -> dict[str, set[str]]:
         """The names of all nodes, as each living agent has them."""
-        answers = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._fleet.living}
+        answers = {agent.name: await self._get(agent, "/v1/catalog/nodes") for agent in self._asked}
         assert not any(answer.problem for answer in answers.values()), {name: answer.problem for name, answer in answers.items()}
         return {name: {node["Node"] for node in answer.body} for name, answer in answers.items()}
 
@@ -119,9 +139,9 @@ class Comparison:
             await asyncio.sleep(PAUSE_S)
 
     async def _differences(self, part: Callable[[Agent], Awaitable[Sequence[str]]]) -> list[str]:
-        for machine in self._fleet.machines:
+        for machine in (*self._fleet.machines, *self._fleet.far):
             machine.supervise()
-        began, agents = self._history.now_s(), self._fleet.living
+        began, agents = self._history.now_s(), self._asked
         found = await asyncio.gather(*map(part, agents))
         for agent, lines in zip(agents, found, strict=True):
             self._calls.note(Kind.COMPARISON, agent, agent.name, began, lines[0] if lines else "")
@@ -130,13 +150,18 @@ class Comparison:
     async def _what_runs(self, agent: Agent) -> list[str]:
         fleet, health = self._fleet, f"/v1/health/service/{SERVICE}"
         addresses = {each.name: each.host.address for each in fleet.all}
-        servers, off = [each.name for each in fleet.servers], [each.name for each in fleet.all if not each.is_on]
+        servers = [each.name for each in fleet.servers]
+        off = [each.name for each in fleet.all if not each.is_on or each in self._unreachable]
         names = {each.name: each.node for each in fleet.all}
-        expected = truth.Truth(addresses, servers, off, fleet.services.deployed, fleet.services.failing, names).expected()
+        services = fleet.services
+        expected = truth.Truth(addresses, servers, off, services.deployed, services.failing, names, services.orphaned).expected()
+        for server in self._disabled:
+            expected.pop(f"server {server.name}", None)
         paths = (f"{health}?passing", f"{health}?passing&stale", health, "/v1/catalog/nodes", "/v1/health/state/any", f"/v1/kv/{KEPT}")
         passing, stale, listed, nodes, states, lock, members, raft = await asyncio.gather(
             *(self._get(agent, path) for path in paths),
-            *(self._get(agent, path, "operator") for path in ("/v1/agent/members", "/v1/operator/raft/configuration")),
+            self._get(agent, "/v1/agent/members", "operator", is_local=True),
+            self._get(agent, RAFT, "operator"),
         )
         seen = {
             "living members": _shown(members, lambda body: truth.members_in(body, fleet.lan.hosts[SPARE].address)),
@@ -152,6 +177,10 @@ class Comparison:
         seen |= {f"node {machine}": problem or truth.state_in(nodes.body, states.body, node) for machine, node in names.items()}
         voters = [] if raft.problem else [server["Node"].lower() for server in raft.body["Servers"] if server["Voter"]]
         seen |= {f"server {each}": raft.problem or ("votes" if names[each].lower() in voters else "has no vote") for each in servers}
+        if agent.is_far:
+            forwarded = await asyncio.gather(*(self._get(agent, RAFT, "operator") for _ in range(FORWARDED)))
+            expected |= {"living members": {truth.members_at({each.node: each.host.address for each in fleet.far})}, "calls": {"answered"}}
+            seen["calls"] = max(answer.problem for answer in forwarded) or "answered"
         return checks.differences(agent.name, expected, seen)
 
     async def _what_is_stored(self, agent: Agent) -> list[str]:
@@ -168,7 +197,8 @@ class Comparison:
         changed = {call.subject for call in self._history.of(Kind.TOKEN) if call.ended_s > self._tokens_since_s}
         for token in sorted(changed | set(self._load.tokens)):
             for path in TOKEN_USES:
-                subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(await self._get(agent, path, token))
+                answer = await self._get(agent, path, token, is_local=True)
+                subjects[f"{token} for {path}"], seen[f"{token} for {path}"] = token, _validity(answer)
         seen["a key without a token"] = _validity(await self._get(agent, TOKEN_USES[-1], ""))
         seen["a write"] = (await self._calls.ask(agent, "PUT", f"/v1/kv/written-at/{agent.name}")).problem or "done"
         seen["the lock delay"] = "goes on" if self._load.timers.delayed_since_s < self._began_s else "has ended"
@@ -178,8 +208,8 @@ class Comparison:
         lost = checks.nothing_acknowledged_is_lost(self._history, {agent.name: {node["Node"] for node in nodes.body}}, asked_s)
         return checks.differences(agent.name, expected, seen) + lost
 
-    async def _get(self, agent: Agent, path: str, token: str = "load") -> Answer:
-        return await self._calls.ask(agent, "GET", path, token)
+    async def _get(self, agent: Agent, path: str, token: str = "load", *, is_local: bool = False) -> Answer:
+        return await self._calls.ask(agent, "GET", path, token, is_local=is_local)
 
 
 def _shown(answer: Answer, show: Callable[[Json], str]) -> str:

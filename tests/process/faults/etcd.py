@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import secrets
+import shutil
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -13,29 +15,43 @@ import grpc
 
 from tests.support.waiting import eventually
 
-from ..harness.etcd import FILLER, fill, run
+from ..harness.etcd import FILLER, ROOT, auth_commands, fill, run
 from ..harness.lan import Host
 from ..harness.program import Program
+from ..tls.pki import Pki
 from .machine import Machine
 
 CLIENT_PORT: Final = 2379
 PEER_PORT: Final = 2380
 QUOTA_BYTES: Final = 300_000_000
 LIMIT_S: Final = 60.0
+USER: Final = "rostra"
+PREFIX: Final = "/rostra/"
 
 
 class Etcd:
-    """Servers and members use the network that is harmed, the administrator the other one. Without hosts, there is no etcd."""
+    """Servers and members use the network that is harmed, the administrator the other one. Without hosts, there is no etcd.
+    The servers log in with a password, and with ``has_tls`` they verify the members."""
 
-    def __init__(self, hosts: Sequence[Host], folder: Path) -> None:
-        cluster = ",".join(f"{host.name}=http://{host.address}:{PEER_PORT}" for host in hosts)
-        self.members = [_member(host, folder / host.name, cluster) for host in hosts]
+    def __init__(self, hosts: Sequence[Host], folder: Path, *, has_tls: bool) -> None:
+        self._cluster = ",".join(f"{host.name}={_peer_url(host)}" for host in hosts)
+        self._password = folder / "etcd-password"
+        self._snapshot = folder / "etcd.snapshot"
+        self._scheme = "https" if has_tls else "http"
+        self._settings = f'compact = true user = "{USER}" password_file = "{self._password}"'
+        tls = []
+        if hosts and has_tls:
+            pki = Pki(folder / "etcd-pki")
+            certificate, key = pki.make("server", *(f"-additional-ipaddress={host.address}" for host in hosts))
+            tls = [f"--cert-file={certificate}", f"--key-file={key}"]
+            self._settings += f' ca_file = "{pki.ca_file}"'
+        self.members = [self._member(host, folder / host.name, tls) for host in hosts]
 
     def flags_of_server(self, number: int) -> list[str]:
         """Each server begins at another member."""
         start = number % len(self.members)
-        endpoints = [f"-etcd-endpoint={member.host.address}" for member in (*self.members[start:], *self.members[:start])]
-        return ["-consensus-engine=etcd", "-hcl=etcd { compact = true }", *endpoints]
+        endpoints = [f"-etcd-endpoint={self._client_url(member.host)}" for member in (*self.members[start:], *self.members[:start])]
+        return ["-consensus-engine=etcd", f"-hcl=etcd {{ {self._settings} }}", *endpoints]
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -43,7 +59,35 @@ class Etcd:
             for member in self.members:
                 stack.callback(member.kill)
                 member.start()
+            if self.members:
+                self._switch_auth_on()
             yield
+
+    def _switch_auth_on(self) -> None:
+        eventually(lambda: self._ctl("put", "ready", "yes", user=""), LIMIT_S, "etcd takes writes")
+        self._password.write_text(secrets.token_hex(8))
+        for command in auth_commands(PREFIX, USER, self._password.read_text()):
+            self._ctl(*command, "--command-timeout=25s", user="")
+
+    def change_password(self) -> None:
+        """In etcd and in the file. A server has the new one after a reload or a restart."""
+        password = secrets.token_hex(8)
+        self._insist("user", "passwd", USER, "--interactive=false", stdin=f"{password}\n")
+        self._password.write_text(password)
+
+    def save(self) -> None:
+        """Makes the snapshot for ``restore``."""
+        self._insist("snapshot", "save", str(self._snapshot), at=[self.leader()])
+
+    def restore(self) -> None:
+        """Replaces the data of every member by the snapshot. The members must be off."""
+        for member in self.members:
+            shutil.rmtree(member.data)
+            run(["etcdutl", "snapshot", "restore", str(self._snapshot), *self._identity(member.host, member.folder)])
+
+    def accept_restore(self, datacenter: str) -> None:
+        """The guide's step after a restore: the servers of this datacenter go on with what etcd has."""
+        self._insist("del", f"{PREFIX}{datacenter}/cluster")
 
     def leader(self) -> Machine:
         def find() -> Machine | None:
@@ -62,7 +106,10 @@ class Etcd:
     def fill(self) -> None:
         """Writes until the database has reached its quota, unless another fault prevents it."""
         with contextlib.suppress(grpc.RpcError), grpc.insecure_channel(_endpoint(self.members[0])) as channel:
-            fill(channel)
+            fill(channel, ROOT)
+
+    def fill_surely(self) -> None:
+        eventually(lambda: self.fill() or "NOSPACE" in self._ctl("alarm", "list"), LIMIT_S, "etcd is full")
 
     def make_space(self) -> None:
         """Follows the guide, until the alarm stays off."""
@@ -87,26 +134,38 @@ class Etcd:
     def _states(self) -> list[dict[str, Any]]:
         return [each["Status"] for each in json.loads(self._ctl("endpoint", "status", "-w=json"))]
 
-    def _ctl(self, *arguments: str) -> str:
-        return run(["etcdctl", f"--endpoints={','.join(map(_endpoint, self.members))}", *arguments])
+    def _insist(self, *arguments: str, **more: Any) -> None:
+        eventually(lambda: self._ctl(*arguments, **more) is not None, LIMIT_S, f"etcdctl {arguments[0]} succeeds")
+
+    def _ctl(self, *arguments: str, user: str = ROOT, at: Sequence[Machine] = (), stdin: str = "") -> str:
+        return run(["etcdctl", f"--endpoints={','.join(map(_endpoint, at or self.members))}", f"--user={user}", *arguments], stdin)
+
+    def _member(self, host: Host, folder: Path, tls: Sequence[str]) -> Machine:
+        command = [
+            *self._identity(host, folder),
+            f"--listen-client-urls={self._client_url(host)},http://{host.client_address}:{CLIENT_PORT}",
+            f"--advertise-client-urls={self._client_url(host)}",
+            f"--listen-peer-urls={_peer_url(host)}",
+            f"--quota-backend-bytes={QUOTA_BYTES}",
+            "--log-level=error",
+            "--bcrypt-cost=4",
+            "--unsafe-no-fsync",  # a killed process loses nothing without it, and a busy disk delays nobody
+            *tls,
+        ]
+        return Machine(host, host.program(Program(["etcd"])), folder, command)
+
+    def _identity(self, host: Host, folder: Path) -> list[str]:
+        """The flags that a start and a restore share."""
+        peers = [f"--initial-advertise-peer-urls={_peer_url(host)}", f"--initial-cluster={self._cluster}"]
+        return [f"--name={host.name}", f"--data-dir={folder / 'data'}", *peers]
+
+    def _client_url(self, host: Host) -> str:
+        return f"{self._scheme}://{host.address}:{CLIENT_PORT}"
 
 
 def _endpoint(member: Machine) -> str:
     return f"{member.host.client_address}:{CLIENT_PORT}"
 
 
-def _member(host: Host, folder: Path, cluster: str) -> Machine:
-    client, peer = f"http://{host.address}:{CLIENT_PORT}", f"http://{host.address}:{PEER_PORT}"
-    command = [
-        f"--name={host.name}",
-        f"--data-dir={folder / 'data'}",
-        f"--listen-client-urls={client},http://{host.client_address}:{CLIENT_PORT}",
-        f"--advertise-client-urls={client}",
-        f"--listen-peer-urls={peer}",
-        f"--initial-advertise-peer-urls={peer}",
-        f"--initial-cluster={cluster}",
-        f"--quota-backend-bytes={QUOTA_BYTES}",
-        "--log-level=error",
-        "--unsafe-no-fsync",  # a killed process loses nothing without it, and a busy disk delays nobody
-    ]
-    return Machine(host, host.program(Program(["etcd"])), folder, command)
+def _peer_url(host: Host) -> str:
+    return f"http://{host.address}:{PEER_PORT}"

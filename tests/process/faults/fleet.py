@@ -1,158 +1,98 @@
-"""Servers and clients of one datacenter, each on a host of its own, and what may be done to each of them."""
+"""The machines of a cluster in one mode, each on a host of its own, and how they are set up."""
 
 from __future__ import annotations
 
 import contextlib
 import json
+import re
 import shutil
-import subprocess
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-import httpx
-
 from tests.support.waiting import eventually
 
-from ..harness.hardware import Hardware
-from ..harness.http import PLAIN, Json
-from ..harness.lan import Host, Lan
-from ..harness.program import Program
+from ..harness.lan import Lan
+from ..harness.program import Program, prepared_rostra
 from . import access
+from .access import FAR, PRIMARY
+from .agent import Agent
 from .etcd import Etcd
 from .machine import Machine
+from .mode import Mode
 from .services import FIRST_PORT, Services
 
-DISK_BYTES: Final = 300_000_000
 START_LIMIT_S: Final = 60.0
-TIMING: Final = "performance { raft_multiplier = 1 }"
-HTTP_PORT: Final = 8500
-BALLAST: Final = "ballast"
-APART: Final = ("gossip,local,dns,gateway", "consensus", "catalog")
-"""The processes of a server whose roles run apart."""
+SERVER_ROLES: Final = ("gossip", "consensus", "catalog", "local", "dns", "gateway")
+CLIENT_ROLES: Final = ("gossip", "local", "dns", "gateway")
+CLIENTS: Final = ("c1", "c2")
+MEMBERS: Final = ("e1", "e2", "e3")
+FAR_SERVER: Final = "far-server"
+FAR_CLIENT: Final = "far-client"
 SPARE: Final = "spare"
 """The host for a machine that does not belong to the cluster."""
 INTRUDER_PORT: Final = 99
 
 
-class Agent(Machine):
-    """One node. ``name`` is that of the machine, and stays; ``node`` is the name in the cluster. ``flags`` is called at each start.
-    ``apart`` are the roles of each process, if there are several."""
-
-    def __init__(
-        self, host: Host, program: Program | None, folder: Path, flags: Callable[[], Sequence[str]], apart: Sequence[str] = ()
-    ) -> None:
-        command = [
-            "agent",
-            f"-data-dir={folder / 'data'}",
-            f"-client={host.client_address}",
-            "-retry-interval=1s",
-            f"-hcl={TIMING}",
-            "-hcl=dns_config { compat { all_critical_nxdomain = false } }",  # so that NXDOMAIN always denies the service
-        ]
-        self.hardware = Hardware(folder / "hardware")
-        super().__init__(host, self.hardware.under(host.program(program)), folder, command)
-        self.node = host.name
-        self.http = f"http://{host.client_address}:{HTTP_PORT}"
-        self._flags = flags
-        self._apart = apart
-        self._fills = 0
-
-    def commands(self) -> Mapping[str, Sequence[str]]:
-        command = [*self._command, f"-node={self.node}", f"-bind={self.host.address}", *self._flags()]
-        return {roles: [*command, f"-roles={roles}"] for roles in self._apart} or {"": command}
-
-    def supervise(self) -> None:
-        """A process may refuse to start on a full disk, and is started again when there is room. It must not end for any other reason."""
-        ended = self._ended()
-        for process in ended:
-            code, output = process.wait(), process.output
-            has_refused = "No space left" in output and not process.lines
-            assert has_refused, f"{self.name} ended by itself with {code}:\n{output[-2000:]}"
-        if ended and not self._fills:
-            self.kill()
-            self.start()
-
-    @contextlib.contextmanager
-    def disk_full(self) -> Iterator[None]:
-        """No byte is left for anybody on entering."""
-        self._fills += 1
-        self._fill()
-        yield
-        self._fills -= 1
-        if not self._fills:
-            _resize(self.data, DISK_BYTES)
-            (self.data / BALLAST).unlink()
-
-    def _fill(self) -> None:
-        """The disk shrinks first, because to write hundreds of MB takes seconds. If the data has just grown, it keeps its size."""
-        _resize(self.data, min(DISK_BYTES, shutil.disk_usage(self.data).used + (1 << 20)), check=False)
-        with (self.data / BALLAST).open("ab", buffering=0) as file, contextlib.suppress(OSError):
-            while file.write(bytes(1 << 16)):
-                pass
-
-    def put_data_back(self) -> None:
-        _resize(self.data, DISK_BYTES)
-        super().put_data_back()
-        if self._fills:
-            self._fill()
-
-    def operate(self, method: str, path: str, body: Json = None) -> httpx.Response:
-        """A request of the operator, which must succeed."""
-        answer = httpx.request(method, f"{self.http}{path}", json=body, headers=access.acting_as("operator"), timeout=30.0, **PLAIN)
-        assert answer.status_code == 200, f"{path} at {self.name}: {answer.status_code} {answer.text}"
-        return answer
-
-
 class Fleet:
-    """All of them; ``lan`` is what lies between. ``folder`` is theirs alone. ``program`` is their rostra, if not this one.
+    """``folder`` is theirs alone. ``program`` is their rostra, if not this one. Only an open datacenter can do without ``has_acl``."""
 
-    The names of the hosts say what runs there: ``s1`` is a server, ``c1`` a client, ``e1`` a member of the etcd that has the log.
-    ``SPARE`` is for intruders. With ``is_apart``, the roles of each server run in several processes.
-    """
-
-    def __init__(self, lan: Lan, folder: Path, program: Program | None = None, *, is_apart: bool = False, has_acl: bool = True) -> None:
-        self.lan = lan
+    def __init__(self, mode: Mode, folder: Path, program: Program | None = None, *, servers: int = 3, has_acl: bool = True) -> None:
+        self.mode = mode
         self.has_acl = has_acl
         self._program = program
-        self.folder = folder
-        self.services = Services(lan.own_address)
-        hosts = lan.hosts.values()
-        servers = [host for host in hosts if host.name.startswith("s") and host.name != SPARE]
-        self.etcd = Etcd([host for host in hosts if host.name.startswith("e")], folder)
-        self.servers: list[Agent] = []
-        for number, host in enumerate(servers):
-            log = self.etcd.flags_of_server(number) if self.etcd.members else [f"-bootstrap-expect={len(servers)}"]
-            self.servers.append(self._agent(host, host.name, ["-server", *log], APART if is_apart else ()))
-        clients = [host for host in hosts if host.name.startswith("c")]
-        self.clients = [self._agent(host, host.name, [self._instance(host.name, FIRST_PORT)]) for host in clients]
-        self.services.deployed |= {f"{host.name}:{FIRST_PORT}" for host in clients}
+        self._folder = folder
+        self._secrets = folder / "secrets"
+        names = [f"s{number}" for number in range(1, servers + 1)]
+        members = MEMBERS if mode.engine == "etcd" else ()
+        far = (FAR_SERVER, FAR_CLIENT) if mode.datacenters == 2 else ()
+        self.lan = Lan([*names, *CLIENTS, *members, *far, SPARE])
+        self.services = Services(self.lan.own_address)
+        self.services.deployed |= {f"{name}:{FIRST_PORT}" for name in CLIENTS}
+        self.etcd = Etcd([self.lan.hosts[name] for name in members], folder, has_tls=mode.security == "secure")
+        self.servers = [self._agent(name, name, is_server=True) for name in names]
+        self.clients = [self._agent(name, name, is_server=False) for name in CLIENTS]
+        self.all = [*self.servers, *self.clients]
+        """The agents of the primary datacenter."""
+        self.far = [self._agent(name, name, is_server=name == FAR_SERVER) for name in far]
+        """The server and the client of the second datacenter."""
+        self.everywhere = [*self.all, *self.far]
+        self.machines: Sequence[Machine] = [*self.all, *self.etcd.members]
+        """What stands in the primary datacenter."""
+        self.on_etcd = [*self.servers, *self.far[:1]] if members else []
+        """The servers whose log is on etcd. The datacenters share one, each with its own prefix."""
+        self.storage: Sequence[Machine] = [*(self.on_etcd or self.servers), *self.etcd.members]
         self.intruder: Agent | None = None
         """The last one."""
-        self.all = [*self.servers, *self.clients]
-        self.machines: Sequence[Machine] = [*self.all, *self.etcd.members]
-        self.storage: Sequence[Machine] = [*self.servers, *self.etcd.members]
 
-    def _agent(self, host: Host, owner: str, flags: Sequence[str], apart: Sequence[str] = ()) -> Agent:
-        """It has the tokens of the machine ``owner``. Each start names the addresses that the servers have then."""
+    @property
+    def living(self) -> list[Agent]:
+        """In the primary datacenter."""
+        return [agent for agent in self.all if agent.is_on]
 
-        def all_flags() -> list[str]:
-            acl = [f"-hcl={access.settings_of(owner)}"] if self.has_acl else []
-            return [*acl, *flags, *(f"-retry-join={server.host.address}" for server in self.servers)]
-
-        return Agent(host, self._program, self.folder / host.name, all_flags, apart)
-
-    def _instance(self, machine: str, port: int) -> str:
-        """The flag that gives it to the agent."""
-        file = self.folder / f"service-of-{machine}.json"
-        file.write_text(json.dumps({"service": self.services.definition(machine, port)}))
-        return f"-config-file={file}"
+    @contextlib.contextmanager
+    def running(self) -> Iterator[Fleet]:
+        """Started on entering, with all tokens; ended on leaving, whatever state it is in."""
+        with contextlib.ExitStack() as stack:
+            stack.enter_context(self.lan.running())
+            stack.enter_context(self.services.running())
+            stack.enter_context(self.etcd.running())
+            stack.callback(lambda: self.intruder and self.intruder.kill())
+            for agent in self.everywhere:
+                stack.enter_context(agent.with_disk())
+            secret = self._init() if self.mode.security == "secure" else access.secret_of("operator")
+            for server in self.servers:
+                server.start()
+            self._prepare(self.servers[0], secret)
+            for agent in (*self.clients, *self.far):
+                agent.start()
+            yield self
 
     @contextlib.contextmanager
     def intruding(self, original: Agent, node: str, *, is_clone: bool) -> Iterator[None]:
         """A second machine runs as ``node``, with the tokens of a client and an instance of its own. Its data folder is empty, or a
         copy."""
-        self.intruder = intruder = self._agent(self.lan.hosts[SPARE], original.name, [self._instance(SPARE, INTRUDER_PORT)])
+        self.intruder = intruder = self._agent(SPARE, original.name, is_server=False)
         intruder.node = node
         shutil.rmtree(intruder.data, ignore_errors=True)
         if is_clone:
@@ -161,41 +101,57 @@ class Fleet:
         yield
         intruder.kill()
 
-    @property
-    def living(self) -> list[Agent]:
-        return [agent for agent in self.all if agent.is_on]
+    def _init(self) -> str:
+        """Runs ``rostra init``, and returns the secret of its management token."""
+        done = (self._program or prepared_rostra()).run(self._folder / "init", "init", str(self._secrets))
+        assert done.returncode == 0, done.stderr
+        return str(re.findall(r"CONSUL_HTTP_TOKEN=['\"]?([\w-]+)", (self._secrets / "admin.env").read_text())[0])
 
-    @contextlib.contextmanager
-    def running(self) -> Iterator[Fleet]:
-        """Started on entering, with all tokens; ended on leaving, whatever state it is in. Every agent has a small disk of its own."""
-        with contextlib.ExitStack() as stack:
-            stack.enter_context(self.services.running())
-            stack.enter_context(self.etcd.running())
-            stack.callback(lambda: self.intruder and self.intruder.kill())
-            for agent in self.all:
-                agent.data.mkdir(parents=True)
-                _mount(agent.data)
-                stack.callback(_unmount, agent.data)
-                stack.callback(agent.kill)
-            for server in self.servers:
-                server.start()
-            first = self.servers[0]
-            node = {"Node": access.PROGRAMS, "Address": "192.0.2.3"}
-            eventually(lambda: first.operate("PUT", "/v1/catalog/register", node), START_LIMIT_S, "the operator can write")
-            for path, body in access.first_requests(agent.name for agent in self.all) if self.has_acl else ():
-                first.operate("PUT", path, body)
-            for client in self.clients:
-                client.start()
-            yield self
+    def _prepare(self, server: Agent, secret: str) -> None:
+        """Writes what the load and the other agents need."""
 
+        def register() -> object:
+            for each in self.servers:
+                each.supervise()
+            return server.operate("PUT", "/v1/catalog/register", {"Node": access.PROGRAMS, "Address": "192.0.2.3"}, secret)
 
-def _mount(folder: Path) -> None:
-    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_BYTES},mode=0700", "tmpfs", str(folder)], check=True, timeout=60)
+        eventually(register, START_LIMIT_S, "the operator can write")
+        requests = list(access.requests_for_programs()) if self.has_acl else []
+        if self.mode.security == "secure":
+            requests += access.requests_for_operator()
+        elif self.has_acl:
+            requests += access.requests_for_agents({agent.name: FAR if agent.is_far else PRIMARY for agent in self.everywhere})
+        for path, body in requests:
+            server.operate("PUT", path, body, secret)
 
+    def _agent(self, name: str, owner: str, *, is_server: bool) -> Agent:
+        """It has the tokens of the machine ``owner``. Each start names the addresses that the servers have then."""
+        is_far = name in (FAR_SERVER, FAR_CLIENT)
 
-def _resize(folder: Path, size_bytes: int, *, check: bool = True) -> None:
-    subprocess.run(["mount", "-o", f"remount,size={size_bytes}", str(folder)], check=check, timeout=60)
+        def flags() -> list[str]:
+            here, there = (self.far[:1], self.servers) if is_far else (self.servers, self.far[:1])
+            found = [f"-datacenter={FAR if is_far else PRIMARY}", *self._trust(owner, is_server=is_server, is_far=is_far)]
+            found += [f"-retry-join={server.host.address}" for server in here]
+            if not is_server:
+                return found if is_far else [*found, self._instance(name)]
+            found += ["-server", *(f"-retry-join-wan={server.host.address}" for server in there), "-retry-interval-wan=1s"]
+            if self.mode.engine == "etcd":
+                return [*found, *self.etcd.flags_of_server([server.name for server in here].index(name))]
+            return [*found, f"-bootstrap-expect={len(here)}"]
 
+        apart = () if self.mode.processes == 1 else SERVER_ROLES if is_server else CLIENT_ROLES
+        return Agent(self.lan.hosts[name], self._program, self._folder / name, flags, apart, is_far=is_far)
 
-def _unmount(folder: Path) -> None:
-    subprocess.run(["umount", "--lazy", str(folder)], check=False, timeout=60)
+    def _trust(self, owner: str, *, is_server: bool, is_far: bool) -> list[str]:
+        """The flags for admission and access control."""
+        if self.mode.security == "secure":
+            backups = f"-backup-to={self._folder / owner / 'backups'}"  # the small disk has no room for them
+            server = [f"-init-from={self._secrets / 'cluster.json'}", backups]
+            return [*(server if is_server else [f"-invite-file={self._secrets / 'invite'}"]), f"-hcl={access.SECURE_SETTINGS}"]
+        return [f"-hcl={access.settings_of(owner, is_far=is_far)}"] if self.has_acl else []
+
+    def _instance(self, machine: str) -> str:
+        """The flag that gives the machine its first instance of the service."""
+        file = self._folder / f"service-of-{machine}.json"
+        file.write_text(json.dumps({"service": self.services.definition(machine, INTRUDER_PORT if machine == SPARE else FIRST_PORT)}))
+        return f"-config-file={file}"

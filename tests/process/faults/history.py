@@ -101,7 +101,7 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class Rollback:
-    """The data folders of all servers were copied at one moment, and replaced by these copies at a later one."""
+    """The storage of the log was copied at one moment, and replaced by this copy at a later one."""
 
     copied_s: float
     put_back_s: float
@@ -150,6 +150,8 @@ class History:
     rollbacks: list[Rollback] = field(default_factory=list)
     stalls: list[Stall] = field(default_factory=list)
     terms: dict[str, Term] = field(default_factory=dict)
+    verdicts: dict[str, list[str]] = field(default_factory=dict)
+    """The problems of each rule that a scene has judged while it ran."""
 
     def now_s(self) -> float:
         return time.monotonic() - self.began

@@ -11,9 +11,10 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from . import access
+from .agent import Agent
 from .calls import AFTER_FAILURE_S, KEYS, Calls
 from .checks import VALID
-from .fleet import Agent, Fleet
+from .fleet import Fleet
 from .history import History, Kind
 from .locks import HOLDS_S, Contender
 from .timers import Timers
@@ -59,7 +60,7 @@ class Load:
         others += [Contender(self._calls, self._history, client, lock).run() for client in self._fleet.clients for lock in HOLDS_S]
         others += [self.timers.pass_locks(), self.timers.renew_a_session()]
         others += [self.timers.use_dated_tokens()] if self._fleet.has_acl else []
-        others += map(self._ask_for_status, self._fleet.all)
+        others += map(self._ask_for_status, self._fleet.everywhere)
         async with asyncio.TaskGroup() as self._tasks:
             self._writers = [self._tasks.create_task(each) for each in writing]
             self._watchers = [self._tasks.create_task(self._watch(name)) for name in REGISTERS]
@@ -104,6 +105,13 @@ class Load:
 
         await asyncio.gather(*map(rewrite, FLOODED))
 
+    async def register_at(self, agent: Agent) -> bool:
+        """Adds a node that is never taken away again. Returns whether that was acknowledged."""
+        number = next(self._numbers)
+        node = f"kept-{number}"
+        body = {"Node": node, "Address": "192.0.2.1", "Service": {"Service": f"service-{number % 7}", "Port": 1 + number % 60_000}}
+        return await self._calls.change(Kind.REGISTER, agent, node, node, "/v1/catalog/register", body=body)
+
     async def renew_token(self) -> None:
         """Makes a token and uses it at every agent, so that each remembers its rights. Deletes the oldest one."""
         if not self._fleet.has_acl:
@@ -111,7 +119,8 @@ class Load:
         name, change = f"token-{next(self._numbers)}", self._calls.change
         if await change(Kind.TOKEN, self._choose(), name, VALID, "/v1/acl/token", token="operator", body=access.token(name)):
             self.tokens.append(name)
-            await asyncio.gather(*(self._calls.ask(agent, "GET", path, name) for agent in self._fleet.living for path in TOKEN_USES))
+            agents = (*self._fleet.living, *self._fleet.far)
+            await asyncio.gather(*(self._calls.ask(agent, "GET", path, name, is_local=True) for agent in agents for path in TOKEN_USES))
         if len(self.tokens) > TOKENS:
             name = self.tokens.pop(0)
             await change(Kind.TOKEN, self._choose(), name, "", f"/v1/acl/token/{access.accessor_of(name)}", "DELETE", token="operator")
@@ -146,30 +155,31 @@ class Load:
         agents = self.favourites if self.favourites and self._rng.random() < 0.5 else self._fleet.all
         return self._rng.choice([agent for agent in agents if agent.is_on] or self._fleet.living or agents)
 
+    def _choose_anywhere(self) -> Agent:
+        """In either datacenter."""
+        agent = self._rng.choice(self._fleet.everywhere)
+        return agent if agent.is_far and agent.is_on else self._choose()
+
     async def _renew_tokens(self) -> None:
         while True:
             await self.renew_token()
             await self._pause(20)
 
     async def _register(self) -> None:
-        """Nodes that are never taken away again."""
         while True:
-            number = next(self._numbers)
-            node = f"kept-{number}"
-            body = {"Node": node, "Address": "192.0.2.1", "Service": {"Service": f"service-{number % 7}", "Port": 1 + number % 60_000}}
-            await self._calls.change(Kind.REGISTER, self._choose(), node, node, "/v1/catalog/register", body=body)
+            await self.register_at(self._choose_anywhere())
             await self._pause(4)
 
     async def _write(self, register: str) -> None:
         """One writer for each register; it reads what it wrote, somewhere else."""
         while True:
             if await self._set(register, f"{register}/{next(self._numbers)}"):
-                await self._calls.read(Kind.READ, self._choose(), register)
+                await self._calls.read(Kind.READ, self._choose_anywhere(), register)
             await self._pause(3)
 
     async def _set(self, register: str, value: str) -> bool:
         body = {"Node": register, "Address": "192.0.2.2", "NodeMeta": {"value": value}}
-        return await self._calls.change(Kind.WRITE, self._choose(), register, value, "/v1/catalog/register", body=body)
+        return await self._calls.change(Kind.WRITE, self._choose_anywhere(), register, value, "/v1/catalog/register", body=body)
 
     async def _store(self) -> None:
         """The one writer of the large values."""
@@ -195,14 +205,15 @@ class Load:
     async def _read(self) -> None:
         while True:
             kind, how = self._rng.choice([(Kind.READ, ""), (Kind.READ, ""), (Kind.READ, "?consistent"), (Kind.STALE_READ, "?stale")])
-            await self._calls.read(kind, self._choose(), self._rng.choice(REGISTERS), how)
+            await self._calls.read(kind, self._choose_anywhere(), self._rng.choice(REGISTERS), how)
             await self._pause(1)
 
     async def _watch(self, register: str) -> None:
         """Moves to another agent after every answer, and takes its index along."""
         index, limit_s = 0, WATCH_S * 1.2
         while True:
-            call, newer = await self._calls.read(Kind.WATCH, self._choose(), register, f"?index={index}&wait={WATCH_S}s", within_s=limit_s)
+            agent = self._choose_anywhere()
+            call, newer = await self._calls.read(Kind.WATCH, agent, register, f"?index={index}&wait={WATCH_S}s", within_s=limit_s)
             if call.is_certain:
                 index, self._watched[register] = newer, call.value
                 self._news.set()
@@ -211,7 +222,7 @@ class Load:
 
     async def _look_up(self) -> None:
         while True:
-            agent, began = self._choose(), self._history.now_s()
+            agent, began = self._choose_anywhere(), self._history.now_s()
             found, problem = await self._calls.look_up(agent, "A")
             self._calls.note(Kind.DNS, agent, access.SERVICE, began, found, problem=problem)
             await self._pause(2)

@@ -8,9 +8,9 @@ import math
 from collections.abc import Mapping
 from typing import Final
 
+from .agent import Agent
 from .calls import Answer, Calls
 from .checks import SESSION_LIVES
-from .fleet import Agent
 from .history import History, Kind
 
 KEPT: Final = "locks/kept"

@@ -92,7 +92,7 @@ class Cluster:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
         self._folder = folder
         self._stack = stack
-        self._program = other_rostra(folder / "code") or prepared_rostra()
+        self._program = other_rostra() or prepared_rostra()
         self._addresses = addresses(NETWORK)
         self.servers = [self.new_machine(f"server-{number}") for number in (1, 2, 3)]
         self.clients = [self.new_machine(f"client-{number}") for number in (1, 2)]

@@ -10,7 +10,7 @@ import shutil
 import signal
 import subprocess
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from ..harness.lan import Host
@@ -89,6 +89,10 @@ class Machine:
         self._pauses.subtract(names)
         self._send(signal.SIGCONT, *(name for name in names if not self._pauses[name]))
 
+    def reload(self) -> None:
+        """Every process reads its configuration again."""
+        self._send(signal.SIGHUP, *self._processes)
+
     def _send(self, number: signal.Signals, *names: str) -> None:
         for name in names:
             if name in self._processes and self._processes[name].is_running:
@@ -109,6 +113,14 @@ class Machine:
             shutil.rmtree(path) if path.is_dir() else path.unlink()
         _copy(self.folder / "copy", self.data)
         shutil.rmtree(self.folder / "copy")
+
+
+@contextlib.contextmanager
+def all_of(states: Iterable[contextlib.AbstractContextManager[object]]) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for state in states:
+            stack.enter_context(state)
+        yield
 
 
 def _copy(source: Path, target: Path) -> None:

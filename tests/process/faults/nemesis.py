@@ -13,24 +13,25 @@ import itertools
 import math
 import random
 import signal
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass, field
-from typing import Final, TypeVar
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from typing import Final
 
 from tests.support.pressure import extra_s, overload, stretched
 
-from .access import SERVICE, other_name
+from .access import other_name
+from .agent import DISK_BYTES, Agent
 from .calls import Calls
 from .checks import SESSION_TTL_S
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison
-from .fleet import APART, DISK_BYTES, SPARE, Agent, Fleet
+from .fleet import SERVER_ROLES, SPARE, Fleet
 from .history import Absence, Fault, History, Kind, Rollback, Shift, Stall
 from .load import Load
 from .locks import KEPT, holder_in
-from .machine import Machine
-from .schedule import FILL_ETCD, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS, Round
-from .services import FIRST_PORT
+from .machine import Machine, all_of
+from .scenes import Scenes
+from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS, Round
+from .strike import Strike
 
 SECOND_AFTER_S: Final = 2.0
 """The second fault of a round begins within this time. That is too soon for autopilot to remove a victim of the first."""
@@ -41,23 +42,6 @@ STEPS_S: Final = (86_400.0, 86_400.0, 600.0, 20.0)
 """By how much a clock is wrong."""
 STALL_LIMIT_S: Final = 3.0 * SESSION_TTL_S
 """A session without renewals ends after twice its time to live."""
-
-Victim = TypeVar("Victim", bound=Machine)
-
-
-@dataclass
-class Strike:
-    """One fault while it happens."""
-
-    name: str
-    rng: random.Random
-    victims: list[Machine] = field(default_factory=list)
-    began_s: float = math.inf
-    mended_s: float = math.inf
-
-    def hit(self, machines: Sequence[Victim]) -> Sequence[Victim]:
-        self.victims = list(machines)
-        return machines
 
 
 class Nemesis:
@@ -80,6 +64,7 @@ class Nemesis:
         """What stays wrong after the faults of a round, until the agents have shown it."""
         servers, lan, members = fleet.servers, fleet.lan, fleet.etcd.members
         self._etcd_leader: list[Machine] = []
+        self._scenes = Scenes(fleet, history, calls, load, comparison)
         self._kinds: Mapping[str, Callable[[Strike], Awaitable[None]]] = {
             "kill a server": lambda it: self._kill(it, it.rng.sample(servers, 1), 0.5, 8),
             "kill the leader": lambda it: self._kill(it, [self._leader], 2, 8),
@@ -120,7 +105,7 @@ class Nemesis:
             "the leader's disk hangs": self._hang_leaders_disk,
             "a disk hangs": lambda it: self._hang_disk(it, it.rng.choice(fleet.all)),
             "the leader's catalog stops": lambda it: self._stall(it, self._leader.paused("catalog")),
-            "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, self._leader]), it.rng.choice(APART)),
+            "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, self._leader]), it.rng.choice(SERVER_ROLES)),
             TOKENS: lambda it: load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8) * min(overload(), 4)),
             "kill etcd's leader": lambda it: self._kill(it, self._etcd_leader, 2, 8),
             "kill most of etcd": lambda it: self._kill(it, it.rng.sample(members, it.rng.choice((2, 3))), 1, 10),
@@ -131,6 +116,7 @@ class Nemesis:
             "the leader loses etcd": lambda it: self._divide(it, [self._leader], lan.partition, members),
             "the servers lose a member": lambda it: self._divide(it, it.rng.sample(members, 1), lan.partition, servers),
             "etcd's answers are lost": lambda it: self._divide(it, members, lan.silence, [self._leader, it.rng.choice(servers)]),
+            **self._scenes.by_name(),
         }
 
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
@@ -141,7 +127,7 @@ class Nemesis:
             self.doing = f"round {number} ({' + '.join(names)})"
             rng = random.Random(f"{seed} {number}")
             await self._prepare(rng, names)
-            strikes = [Strike(name, random.Random(f"{seed} {number} {name}")) for name in names]
+            strikes = [Strike(name, random.Random(f"{seed} {number} {name}"), self._leader, self._spared) for name in names]
             wanting = "it did not heal"
             try:
                 async with asyncio.TaskGroup() as tasks:
@@ -149,7 +135,7 @@ class Nemesis:
                         tasks.create_task(self._strike(strike, place * rng.uniform(0, SECOND_AFTER_S) / self._haste))
                 if FILL_ETCD in names:  # only now, because it needs every member
                     await asyncio.to_thread(self._fleet.etcd.make_space)
-                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & set(NETWORK) else LIMIT_S
+                limit_s = AFTER_SPLIT_LIMIT_S if set(names) & {*NETWORK, *CUT_OFF} else LIMIT_S
                 wanting = await self._recover(limit_s, is_last=number == len(rounds))
             finally:
                 self._record(strikes, wanting)
@@ -168,11 +154,11 @@ class Nemesis:
         holder_first = sorted(fleet.clients, key=lambda client: client.name != holder)
         self._doomed, self._spared = rng.choice([holder_first, holder_first, holder_first[::-1]])[:2]
         if PUT_BACK in names:
-            with _all(machine.paused() for machine in fleet.storage):
+            with all_of(machine.paused() for machine in fleet.storage):
                 self._copied_s = self._history.now_s()
                 for machine in fleet.storage:
                     machine.copy_data()
-        await self._deploy(self._spared)
+        await self._scenes.deploy(self._spared)
         await self._load.renew_token()
         await asyncio.sleep(rng.uniform(0.5, 2.0) / self._haste)
         self._leader = await self._leader_at(fleet.clients[0]) or self._leader
@@ -185,16 +171,6 @@ class Nemesis:
         leader = next((each for each in self._fleet.servers if address.startswith(f"{each.host.address}:")), None)
         self._calls.note(Kind.LEADER, agent, "", began, leader.name if leader else "")
         return leader
-
-    async def _deploy(self, client: Agent) -> None:
-        """Gives the client a second instance, or takes it away."""
-        services, port = self._fleet.services, FIRST_PORT + 1
-        instance = f"{client.name}:{port}"
-        if instance in services.deployed:
-            await asyncio.to_thread(client.operate, "PUT", f"/v1/agent/service/deregister/{SERVICE}-{port}")
-        else:
-            await asyncio.to_thread(client.operate, "PUT", "/v1/agent/service/register", services.definition(client.name, port))
-        services.deployed ^= {instance}
 
     async def _strike(self, strike: Strike, after_s: float) -> None:
         await asyncio.sleep(after_s)
@@ -236,7 +212,7 @@ class Nemesis:
     # Processes
 
     async def _kill(self, strike: Strike, machines: Sequence[Machine], low: float, high: float) -> None:
-        with _all(machine.off() for machine in strike.hit(machines)):
+        with all_of(machine.off() for machine in strike.hit(machines)):
             await asyncio.sleep(self._for(strike, low, high))
 
     async def _kill_a_client(self, strike: Strike) -> None:
@@ -305,7 +281,8 @@ class Nemesis:
         """A second machine has the name of a client, or its node ID, or both. It stays until every agent was compared with the truth."""
         fleet = self._fleet
         (original,) = strike.hit([self._doomed])
-        node = strike.rng.choice([original.node, other_name(original.node)]) if is_clone else original.node
+        may_rename = is_clone and fleet.mode.security == "open"
+        node = strike.rng.choice([original.node, other_name(original.node)]) if may_rename else original.node
         self._let_last(fleet.intruding(original, node, is_clone=is_clone))
         self._history.absences.append(Absence(SPARE, fleet.lan.hosts[SPARE].address, self._history.now_s(), math.inf))
         await self._comparison.beside_intruder(original, self._for(strike, 6, 10))
@@ -396,7 +373,7 @@ class Nemesis:
     # Storage
 
     async def _fill(self, strike: Strike, agents: Sequence[Agent]) -> None:
-        with _all(agent.disk_full() for agent in strike.hit(agents)):
+        with all_of(agent.disk_full() for agent in strike.hit(agents)):
             await asyncio.sleep(self._for(strike, 3, 8))
 
     async def _fill_etcd(self, strike: Strike) -> None:
@@ -419,17 +396,9 @@ class Nemesis:
     async def _put_storage_back(self, strike: Strike) -> None:
         """The clients go on running."""
         await asyncio.sleep(self._for(strike, 1, 6))
-        with _all(machine.off() for machine in strike.hit(self._fleet.storage)):
+        with all_of(machine.off() for machine in strike.hit(self._fleet.storage)):
             await asyncio.sleep(self._for(strike, 1, 3))
             for machine in self._fleet.storage:
                 machine.put_data_back()
             self._history.rollbacks.append(Rollback(self._copied_s, self._history.now_s()))
         await self._load.watch_anew()
-
-
-@contextlib.contextmanager
-def _all(states: Iterable[AbstractContextManager[object]]) -> Iterator[None]:
-    with ExitStack() as stack:
-        for state in states:
-            stack.enter_context(state)
-        yield

@@ -1,11 +1,13 @@
-"""Which faults a run has, and which of them happen at once. The seed and the length of the run decide all of it."""
+"""Which faults a run has, and which of them happen at once. The mode, the seed and the length of the run decide all of it."""
 
 from __future__ import annotations
 
 import math
 import random
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final, TypeAlias
+
+from .mode import Mode
 
 Round: TypeAlias = tuple[str, ...]
 """Faults that happen at once; a seed gives one or two. After each round, every agent must tell the truth again."""
@@ -37,18 +39,13 @@ NETWORK: Final = (
 )
 DISKS: Final = ("fill a disk", "fill all disks")
 LARGE_VALUES: Final = ("large values, a restart", "large values, one misses", "more than a disk holds")
-MOVES: Final = (
-    "new addresses",
-    "servers swap addresses",
-    "clients swap addresses",
-    "all swap addresses",
-    "a new name",
-    "a name in another case",
-)
+RENAMES: Final = ("a new name", "a name in another case")
+"""Not in a secure cluster, where a member keeps its name."""
+MOVES: Final = ("new addresses", "servers swap addresses", "clients swap addresses", "all swap addresses", *RENAMES)
 INTRUDERS: Final = ("a namesake", "a cloned data folder")
 CLOCKS: Final = ("the leader's clock is ahead", "the leader's clock is behind", "a clock is wrong")
 ROLES: Final = ("the leader's catalog stops", "a role stops")
-"""In a run with one of these, the servers have their roles in several processes."""
+"""Only with six processes."""
 HANGING_DISKS: Final = ("the leader's disk hangs", "a disk hangs")
 TOKENS: Final = "tokens come and go"
 ALL: Final = (*PROCESSES, *NETWORK, *DISKS, *LARGE_VALUES, PUT_BACK, *MOVES, *INTRUDERS, *CLOCKS, *HANGING_DISKS, *ROLES, TOKENS)
@@ -57,40 +54,87 @@ FILL_ETCD: Final = "fill etcd"
 ETCD: Final = ("kill etcd's leader", "kill most of etcd", "pause a member", "revoke and compact", FILL_ETCD, *ETCD_NETWORK)
 """In addition to ``ALL``, with the log on etcd."""
 
+LEADER_LOSES_AGENTS: Final = "the leader loses the agents"
+FOLLOWER_LOSES_AGENTS: Final = "a follower loses the agents"
+SERVICE_TOKEN: Final = "a service loses its token and fails"
+STARTS_ALONE: Final = "a client starts without servers"
+FULL_ETCD: Final = "a service fails while etcd is full"
+RESTORE_ETCD: Final = "etcd is restored"
+PASSWORD: Final = "etcd refuses the leader's password"
+TOKEN_SOURCE: Final = "the source of copied tokens is cut off"
+VIEW_SOURCE: Final = "the source of a view is cut off"
+REPLICATION_TOKEN: Final = "replication loses its token"
+"""These ten are scenes: faults with several steps, which last until the agents have shown what they make of them. Each is a round."""
+CUT_OFF: Final = (LEADER_LOSES_AGENTS, FOLLOWER_LOSES_AGENTS, TOKEN_SOURCE, VIEW_SOURCE)
+
 BESIDE_INTRUDERS: Final = (
     "kill a server", "kill the leader", "pause the leader", "stop a server", "a service fails", "large values, one misses",
     "kill etcd's leader", "the leader's disk hangs", *ROLES, *CLOCKS, TOKENS,
 )  # fmt: skip
 """With other faults, the first machine may seem dead. Then the second one is right to take its place."""
 
-IN_BRIEF: Final[Sequence[Round]] = (
-    ("kill the leader", "delay packets"),
-    ("pause the leader", "fill all disks"),
-    ("cut off the leader", "kill a client"),
-    (PUT_BACK, "lose packets"),
-    ("large values, one misses", "stop a server", TOKENS),
-    ("a namesake", "the leader's clock is ahead"),
-    (SOME_STAY_OFF, "all swap addresses"),
-)
-"""One of each sort, for a run of about a minute."""
-IN_BRIEF_ON_ETCD: Final[Sequence[Round]] = (
-    ("the leader loses etcd", "kill etcd's leader"),
-    ("cut off etcd's leader", "large values, one misses"),
-    ("etcd's answers are lost", "kill the leader"),
-    ("power cut", "servers swap addresses"),
-)
+IN_BRIEF: Final[Mapping[Mode, Sequence[Round]]] = {
+    Mode("etcd", "open", 2, 6): (
+        (PASSWORD,),
+        ("cut off etcd's leader", "large values, one misses"),
+        (FOLLOWER_LOSES_AGENTS,),
+    ),
+    Mode("etcd", "secure", 1, 1): (
+        ("the leader loses etcd", "kill etcd's leader"),
+        (RESTORE_ETCD,),
+        (FULL_ETCD,),
+        ("etcd's answers are lost", "kill the leader"),
+        (LEADER_LOSES_AGENTS,),
+        ("power cut", "servers swap addresses"),
+    ),
+    Mode("raft", "secure", 1, 6): (
+        (SERVICE_TOKEN,),
+        ("the leader's catalog stops", "a clock is wrong"),
+        (STARTS_ALONE,),
+    ),
+    Mode("raft", "open", 2, 1): (
+        (REPLICATION_TOKEN,),
+        (TOKEN_SOURCE,),
+        (VIEW_SOURCE,),
+    ),
+    Mode("raft", "open", 1, 1): (
+        ("kill the leader", "delay packets"),
+        ("pause the leader", "fill all disks"),
+        ("cut off the leader", "kill a client"),
+        (PUT_BACK, "lose packets"),
+        ("large values, one misses", "stop a server", TOKENS),
+        ("a namesake", "the leader's clock is ahead"),
+        (SOME_STAY_OFF, "all swap addresses"),
+    ),
+}
+"""The runs of the tests. Together they have every scene, and a fault of each sort."""
 
 ROUND_S: Final = 15.0
 """About the time of a round on an idle machine, with the recovery."""
+SCENE_EVERY_S: Final = 60.0
 PAIR_SHARE: Final = 0.8
 DEALT: Final = 4
 """The first faults of a run are dealt from one deck for all seeds, so that a few seeds in a row have all faults."""
 
 
-def rounds_of(seed: int, seconds: float, faults: Sequence[str] = ALL) -> list[Round]:
-    """Faults are drawn from a shuffled deck, so a long run has all of them. Half of the runs end with machines that stay off."""
-    rng = random.Random(seed)
-    shared = random.Random(0).sample(faults, len(faults))
+def faults_of(mode: Mode) -> list[str]:
+    """Without the scenes."""
+    impossible = (*(RENAMES if mode.security == "secure" else ()), *(ROLES if mode.processes == 1 else ()))
+    return [name for name in (*ALL, *(ETCD if mode.engine == "etcd" else ())) if name not in impossible]
+
+
+def scenes_of(mode: Mode) -> list[str]:
+    """Those that only this kind of mode has come first, so that the first seeds have them."""
+    scenes = [TOKEN_SOURCE, VIEW_SOURCE, REPLICATION_TOKEN] if mode.datacenters == 2 else []
+    scenes += [RESTORE_ETCD, FULL_ETCD, PASSWORD] if mode.engine == "etcd" else []
+    return [*scenes, LEADER_LOSES_AGENTS, SERVICE_TOKEN, STARTS_ALONE, FOLLOWER_LOSES_AGENTS]
+
+
+def rounds_of(mode: Mode, seed: int, seconds: float) -> list[Round]:
+    """Faults are drawn from a shuffled deck, so a long run has all of them. Half of the runs end with machines that stay off.
+    The seeds have the scenes in turn."""
+    rng, faults, scenes = random.Random(f"{mode} {seed}"), faults_of(mode), scenes_of(mode)
+    shared = random.Random(str(mode)).sample(faults, len(faults))
     deck = [shared[(seed * DEALT + place) % len(shared)] for place in range(DEALT)]
     rounds: list[Round] = []
 
@@ -103,12 +147,16 @@ def rounds_of(seed: int, seconds: float, faults: Sequence[str] = ALL) -> list[Ro
     for left in reversed(range(math.ceil(seconds / ROUND_S))):
         first = SOME_STAY_OFF if left == 0 and rng.random() < 0.5 else draw()
         rounds.append(tuple(rng.sample([first, draw(first)], 2)) if rng.random() < PAIR_SHARE else (first,))
+    count = math.ceil(seconds / SCENE_EVERY_S)
+    for turn in range((seed - 1) * count, seed * count):
+        rounds.insert(rng.randrange(len(rounds)), (scenes[turn % len(scenes)],))
     return rounds
 
 
-def has_access_control(seed: int) -> bool:
-    """Every tenth seed runs without. With it, a server ends a connection that was meant for another one, which hides old connections."""
-    return seed % 10 != 0
+def has_access_control(mode: Mode, seed: int) -> bool:
+    """Every tenth seed of one open datacenter runs without. With it, a server ends a connection that was meant for another one, which
+    hides old connections."""
+    return seed % 10 != 0 or mode.security == "secure" or mode.datacenters == 2
 
 
 def _fit(one: str, other: str) -> bool:

@@ -21,6 +21,8 @@ class Services:
     def __init__(self, address: str) -> None:
         self.deployed: set[str] = set()
         self.failing: set[str] = set()
+        self.orphaned: set[str] = set()
+        """Instances whose token was deleted."""
         failing = self.failing
 
         class Health(BaseHTTPRequestHandler):
@@ -29,12 +31,14 @@ class Services:
                     self.send_response_only(503 if self.path[1:] in failing else 200)
                     self.end_headers()
 
-        self._server = ThreadingHTTPServer((address, 0), Health)
-        self._url = f"http://{address}:{self._server.server_address[1]}"
+        self._server = ThreadingHTTPServer((address, 0), Health, bind_and_activate=False)
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
+        """The address must exist by now."""
         with self._server:
+            self._server.server_bind()
+            self._server.server_activate()
             threading.Thread(target=self._server.serve_forever, daemon=True).start()
             try:
                 yield
@@ -49,5 +53,6 @@ class Services:
 
     def definition(self, node: str, port: int) -> Json:
         """For a configuration file and for the API."""
-        check = {"http": f"{self._url}/{node}:{port}", "interval": "2s", "timeout": "10s"}
+        url = f"http://{self._server.server_address[0]!s}:{self._server.server_port}/{node}:{port}"
+        check = {"http": url, "interval": "2s", "timeout": "10s"}
         return {"name": SERVICE, "id": f"{SERVICE}-{port}", "port": port, "check": check}

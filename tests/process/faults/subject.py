@@ -5,14 +5,14 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from ..deploy.previous import program_of
+from ..deploy.previous import prepared_version
 from ..harness.program import Program
 
 
-def other_rostra(folder: Path) -> Program | None:
-    """The rostra that a variable names, if any. The code of a commit is unpacked in ``folder``."""
+def other_rostra() -> Program | None:
+    """The rostra that a variable names, if any."""
     if command := os.environ.get("ROSTRA_FAULTS_COMMAND"):
         return Program([str(Path(command).absolute())])
     if version := os.environ.get("ROSTRA_FAULTS_VERSION"):
-        return program_of(version, folder)
+        return prepared_version(version)
     return None

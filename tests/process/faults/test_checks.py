@@ -9,7 +9,7 @@ import pytest
 
 from . import checks, truth
 from .history import Absence, Call, Fault, History, Kind, Rollback, Shift, Stall, Term
-from .schedule import PUT_BACK
+from .schedule import LEADER_LOSES_AGENTS, PUT_BACK
 from .values import SIZE_MAX, label_of, value_of
 
 
@@ -97,10 +97,17 @@ def test_an_error_without_words_or_with_the_wrong_code_is_found() -> None:
     assert len(checks.errors_are_clear(history(*calls))) == 2
 
 
-def test_a_token_may_be_refused_only_because_no_server_answers() -> None:
-    texts = ("403 Permission denied: no server answers, so the token cannot be checked", "403 ACL not found")
-    (problem,) = checks.errors_are_clear(history(*(Call(Kind.READ, "s1", "r", 0, 1, False, problem=text) for text in texts)))
-    assert "ACL not found" in problem
+@pytest.mark.parametrize(("status", "is_good"), [(500, True), (403, False)])
+def test_no_server_is_an_error_that_clients_repeat(status: int, is_good: bool) -> None:
+    call = Call(Kind.READ, "s1", "r", 0, 1, False, problem=f"{status} no server answers, so the token cannot be checked")
+    assert (checks.errors_are_clear(history(call)) == []) == is_good
+
+
+@pytest.mark.parametrize(("agent", "at", "is_good"), [("s2", 15, False), ("c1", 25, False), ("s1", 15, True), ("s2", 35, True)])
+def test_dns_may_lose_an_address_only_at_the_server_that_is_cut_off(agent: str, at: float, is_good: bool) -> None:
+    found = history(Call(Kind.DNS, "s2", "web", 5, 6, True, "10.0.0.4 10.0.0.5"), Call(Kind.DNS, agent, "web", at, at, True, "10.0.0.4"))
+    found.faults.append(Fault(LEADER_LOSES_AGENTS, ("s1",), 10, 20, 30))
+    assert (checks.dns_keeps_the_living(found) == []) == is_good
 
 
 def rolled_back(*calls: Call) -> History:
@@ -213,6 +220,12 @@ def test_the_truth_has_only_living_instances_and_keeps_a_dead_client_listed() ->
         (problem,) = checks.differences("s1", expected, right | {question: answer})
         assert problem.startswith(f"at s1, {question}: expected ")
         assert problem.endswith(f", seen {answer!r}")
+
+
+def test_a_failed_instance_without_a_token_may_be_gone_and_must_not_pass() -> None:
+    expected = truth.Truth({"c1": "10.0.0.4"}, [], [], ["c1:80", "c1:82"], ["c1:82"], orphaned=["c1:82"]).expected()
+    assert expected["all instances"] == {"c1:80 c1:82", "c1:80"}
+    assert expected["instances in DNS"] == {"c1:80@10.0.0.4"}
 
 
 def test_the_truth_has_a_renamed_node_under_its_new_name_in_any_case() -> None:
@@ -378,6 +391,12 @@ def test_only_the_warning_of_a_small_disk_counts_as_well() -> None:
 
     assert said("clock", "passing") == said("disk", "warning") == truth.WELL
     assert (said("disk", "critical"), said("clock", "warning")) == ("disk: Text.", "clock: Text.")
+
+
+def test_only_an_answer_of_the_agent_admits_a_fault() -> None:
+    said = (truth.WELL, "TimeoutError", "servers: There is no leader.", "sync: etcd is full.")
+    assert [truth.admits(each, "") for each in said] == [False, False, True, True]
+    assert [truth.admits(each, "etcd") for each in said] == [False, False, False, True]
 
 
 def test_a_disk_that_no_fault_filled_is_found() -> None:

@@ -1,6 +1,6 @@
 """A cluster under load while everything that can go wrong does: what was acknowledged stays, what is read is true, and it heals.
 
-About a minute, with a fault of each sort, on three servers; and a shorter run with the log on etcd.
+By default, one short run in each of five modes.
 CONTRIBUTING.md lists the variables ``ROSTRA_FAULTS_…`` for other runs.
 """
 
@@ -20,16 +20,17 @@ import pytest
 
 from tests.support.pressure import stretched
 
-from ..harness.lan import Lan, reason_against
+from ..harness.lan import reason_against
 from . import checks
 from .calls import Calls
 from .comparison import Comparison
-from .fleet import SPARE, Fleet
+from .fleet import Fleet
 from .history import History
 from .load import Load
+from .mode import COVER, OFFERED, Mode
 from .nemesis import Nemesis
 from .report import render
-from .schedule import ALL, ETCD, IN_BRIEF, IN_BRIEF_ON_ETCD, ROLES, Round, has_access_control, rounds_of
+from .schedule import IN_BRIEF, Round, has_access_control, rounds_of
 from .subject import other_rostra
 
 SECONDS = float(os.environ.get("ROSTRA_FAULTS_S", "0"))
@@ -39,13 +40,13 @@ SERVERS = [int(count) for count in os.environ.get("ROSTRA_FAULTS_SERVERS", "3").
 ROUNDS = [tuple(names.split(" + ")) for names in os.environ.get("ROSTRA_FAULTS_ROUNDS", "").split("; ") if names]
 REPORTS = os.environ.get("ROSTRA_FAULTS_REPORT", "")
 IS_BRIEF = not (SECONDS or ROUNDS)
-ENGINES = os.environ.get("ROSTRA_FAULTS_ENGINES", "raft,etcd" if IS_BRIEF else "raft").split(",")
+MODES = [OFFERED[name] for name in os.environ.get("ROSTRA_FAULTS_MODES", "").split(",") if name] or COVER
+NEEDS = {"raft": [], "etcd": [pytest.mark.interop("etcd", "etcdctl", "etcdutl")]}
 RUNS = [
-    pytest.param(seed, SERVERS[turn % len(SERVERS)], engine, marks=[pytest.mark.interop("etcd", "etcdctl")] if engine == "etcd" else [])
-    for engine in ENGINES
+    pytest.param(mode, seed, SERVERS[turn % len(SERVERS)], marks=NEEDS[mode.engine], id=f"{mode}-seed-{seed}")
     for turn, seed in enumerate(SEEDS)
+    for mode in MODES
 ]
-CLIENTS = 2
 SEEN_LIMIT_S = 20.0
 PAUSE_S = 0.04 if SECONDS >= 600 else 0.25
 """Short runs make some 40 calls a second, because they share the processor with other tests."""
@@ -54,25 +55,21 @@ HEALS = "every agent tells the truth after each round"
 pytestmark = [pytest.mark.process, pytest.mark.timeout(900 + 5 * SECONDS)]
 
 
-@pytest.mark.parametrize(("seed", "servers", "engine"), RUNS)
-def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, servers: int, engine: str) -> None:
+@pytest.mark.parametrize(("mode", "seed", "servers"), RUNS)
+def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, mode: Mode, seed: int, servers: int) -> None:
     if reason := reason_against():
         pytest.skip(reason)
-    names = [f"s{number}" for number in range(1, servers + 1)] + [f"c{number}" for number in range(1, CLIENTS + 1)]
-    names += ["e1", "e2", "e3"] if engine == "etcd" else []
-    faults, in_brief = (ALL + ETCD, IN_BRIEF_ON_ETCD) if engine == "etcd" else (ALL, IN_BRIEF)
-    rounds = ROUNDS or rounds_of(seed, SECONDS, faults) or in_brief
-    is_apart = any(name in ROLES for each in rounds for name in each)
-    program = other_rostra(tmp_path / "code")
-    has_acl = has_access_control(seed)
-    with Lan([*names, SPARE]).running() as lan, Fleet(lan, tmp_path, program, is_apart=is_apart, has_acl=has_acl).running() as fleet:
+    rounds = ROUNDS or (IS_BRIEF and IN_BRIEF.get(mode)) or rounds_of(mode, seed, SECONDS or 30)
+    with Fleet(mode, tmp_path, other_rostra(), servers=servers, has_acl=has_access_control(mode, seed)).running() as fleet:
         history = History()
-        title = f"seed {seed}, {servers} servers on {engine}, {CLIENTS} clients, second 0 at {time.strftime('%H:%M:%S')}"
+        title = f"{mode}, seed {seed}, {servers} servers, second 0 at {time.strftime('%H:%M:%S')}"
         verdicts = asyncio.run(_run(fleet, history, seed, rounds))
+    verdicts |= history.verdicts
     verdicts |= {
         "reads are linearizable": checks.reads_are_linearizable(history),
         "watches wake in time": checks.watches_wake_in_time(history),
         "DNS forgets the dead": checks.dns_forgets_the_dead(history),
+        "DNS keeps the living": checks.dns_keeps_the_living(history),
         "DNS never denies the service": checks.dns_never_denies_the_service(history),
         "intruders change nothing": checks.intruders_change_nothing(history),
         "locks have one holder": checks.locks_have_one_holder(history),
@@ -88,7 +85,7 @@ def test_nothing_is_lost_and_nothing_is_made_up(tmp_path: Path, seed: int, serve
     summary = _summary(title, history, verdicts)
     folder = Path(REPORTS or tmp_path)
     folder.mkdir(parents=True, exist_ok=True)
-    name = f"seed-{seed}" if engine == "raft" else f"{engine}-seed-{seed}"
+    name = f"{mode}-seed-{seed}"
     (folder / f"{name}.html").write_text(render(title, history, verdicts))
     (folder / f"{name}.txt").write_text(f"{summary}\n")
     if any(verdicts.values()):
@@ -139,7 +136,7 @@ def _summary(title: str, history: History, verdicts: Mapping[str, Sequence[str]]
 
 def _keep_evidence(fleet: Fleet, history: History, folder: Path) -> Path:
     folder.mkdir(exist_ok=True)
-    for machine in filter(None, [*fleet.machines, fleet.intruder]):
+    for machine in filter(None, [*fleet.machines, *fleet.far, fleet.intruder]):
         shutil.copy(machine.log, folder)
     (folder / "calls.txt").write_text("".join(f"{each}\n" for each in (*history.rollbacks, *history.calls)))
     return folder

@@ -1,40 +1,82 @@
-"""The seed decides the faults, and thirty short runs have all of them."""
+"""The modes of the tests have every pair of values. The seed decides the faults, and thirty short runs have all of them."""
 
 from __future__ import annotations
 
+import itertools
 from collections import Counter
+from dataclasses import asdict
 
-from .schedule import ALL, BESIDE_INTRUDERS, ETCD, INTRUDERS, MOVES, SOME_STAY_OFF, has_access_control, rounds_of
+import pytest
+
+from .mode import COVER, OFFERED, Mode
+from .schedule import (
+    BESIDE_INTRUDERS,
+    IN_BRIEF,
+    INTRUDERS,
+    MOVES,
+    SOME_STAY_OFF,
+    faults_of,
+    has_access_control,
+    rounds_of,
+    scenes_of,
+)
+
+PLAIN = Mode("raft", "open", 1, 1)
+RICHEST = Mode("etcd", "open", 2, 6)
+
+
+def pairs_in(modes):
+    return {pair for mode in modes for pair in itertools.combinations(asdict(mode).items(), 2)}
+
+
+def names_in(runs):
+    return {name for rounds in runs for names in rounds for name in names}
+
+
+def test_the_modes_of_the_tests_have_every_offered_pair_and_no_smaller_set_has() -> None:
+    offered = pairs_in(OFFERED.values())
+    assert len(offered) == 6 * 4 - 1, "only secure with two datacenters is not offered"
+    assert pairs_in(COVER) == offered
+    assert not any(pairs_in(modes) == offered for modes in itertools.combinations(OFFERED.values(), len(COVER) - 1))
+
+
+def test_the_runs_of_the_tests_have_every_scene_and_only_what_their_modes_allow() -> None:
+    assert set(IN_BRIEF) == set(COVER)
+    assert names_in(IN_BRIEF.values()) >= set(scenes_of(RICHEST))
+    for mode, rounds in IN_BRIEF.items():
+        assert names_in([rounds]) <= {*faults_of(mode), *scenes_of(mode)}
+
+
+def test_five_seeds_in_each_mode_have_every_scene() -> None:
+    assert names_in(rounds_of(mode, seed, 15) for mode in COVER for seed in range(1, 6)) >= set(scenes_of(RICHEST))
 
 
 def test_a_seed_repeats_its_faults() -> None:
-    assert rounds_of(7, 60) == rounds_of(7, 60) != rounds_of(8, 60)
+    assert rounds_of(PLAIN, 7, 60) == rounds_of(PLAIN, 7, 60) != rounds_of(PLAIN, 8, 60)
 
 
-def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs() -> None:
-    runs = [rounds_of(seed, 60) for seed in range(1, 31)]
+@pytest.mark.parametrize("mode", COVER, ids=str)
+def test_thirty_runs_of_a_minute_have_every_fault_and_many_pairs(mode: Mode) -> None:
+    runs = [rounds_of(mode, seed, 60) for seed in range(1, 31)]
     rounds = [names for run in runs for names in run]
     counts = Counter(name for names in rounds for name in names)
-    assert min(counts[name] for name in ALL) >= 3
+    assert min(counts[name] for name in (*faults_of(mode), *scenes_of(mode))) >= 2
     assert len({frozenset(names) for names in rounds if len(names) == 2}) >= 70
     assert sum(SOME_STAY_OFF in run[-1] for run in runs) >= 10
 
 
-def test_thirty_runs_of_a_minute_on_etcd_have_every_fault() -> None:
-    assert {name for seed in range(1, 31) for names in rounds_of(seed, 60, ALL + ETCD) for name in names} == set(ALL + ETCD)
-
-
 def test_servers_swap_addresses_with_and_without_access_control() -> None:
-    seeds = [seed for seed in range(1, 31) if any("servers swap addresses" in names for names in rounds_of(seed, 60))]
-    assert set(map(has_access_control, seeds)) == {True, False}
+    seeds = [seed for seed in range(1, 31) if "servers swap addresses" in names_in([rounds_of(PLAIN, seed, 60)])]
+    assert {has_access_control(PLAIN, seed) for seed in seeds} == {True, False}
 
 
-def test_no_round_has_two_moves_or_gives_an_intruder_a_right_to_the_name() -> None:
-    for names in rounds_of(1, 20_000, ALL + ETCD):
+def test_no_round_has_two_moves_a_scene_with_another_fault_or_an_intruder_with_a_right_to_the_name() -> None:
+    for names in rounds_of(RICHEST, 1, 20_000):
         assert len(set(names) & set(MOVES)) <= 1
+        assert not set(names) & set(scenes_of(RICHEST)) or len(names) == 1
         assert not set(names) & set(INTRUDERS) or len(set(names) - set(BESIDE_INTRUDERS)) == 1
 
 
-def test_one_long_run_has_every_fault() -> None:
-    assert {name for names in rounds_of(1, 600) for name in names} == set(ALL)
-    assert {name for names in rounds_of(1, 600, ALL + ETCD) for name in names} == set(ALL + ETCD)
+@pytest.mark.parametrize("mode", COVER, ids=str)
+def test_one_long_run_has_every_fault(mode: Mode) -> None:
+    assert names_in([rounds_of(mode, 1, 600)]) == {*faults_of(mode), *scenes_of(mode)}

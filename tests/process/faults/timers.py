@@ -12,9 +12,9 @@ from typing import Final
 
 from ..harness.http import Json
 from . import access
+from .agent import Agent
 from .calls import Answer, Calls
 from .checks import ENDED, LOCK_DELAY_S, SESSION_TTL_S
-from .fleet import Agent
 from .history import History, Kind, Term
 
 PAUSE_S: Final = 0.4

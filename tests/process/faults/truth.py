@@ -14,7 +14,8 @@ WELL: Final = "well"
 @dataclass(frozen=True, slots=True)
 class Truth:
     """``addresses`` has every machine, ``off`` those that are off. Instances are named ``MACHINE:PORT``. ``nodes`` has the name of a
-    machine in the cluster, if that is another one. Names are compared without their case."""
+    machine in the cluster, if that is another one. Names are compared without their case. ``orphaned`` instances have lost their token,
+    so the catalog may have dropped them."""
 
     addresses: Mapping[str, str]
     servers: Collection[str]
@@ -22,20 +23,21 @@ class Truth:
     deployed: Collection[str]
     failing: Collection[str]
     nodes: Mapping[str, str] = field(default_factory=dict)
+    orphaned: Collection[str] = ()
 
     def expected(self) -> dict[str, set[str]]:
         """A dead client is critical and still listed. A dead server may also be gone, because autopilot removes dead servers."""
         living = [machine for machine in self.addresses if machine not in self.off]
         well = [instance for instance in self.deployed if _machine_of(instance) in living and instance not in self.failing]
         expected = {
-            "living members": {_words(f"{self._node(machine)}@{self.addresses[machine]}" for machine in living)},
+            "living members": {members_at({self._node(machine): self.addresses[machine] for machine in living})},
             "passing nodes": {_words(map(self._node, living))},
             "instances in DNS": {self._instances(well)},
             "addresses in DNS": {_words({self.addresses[_machine_of(instance)] for instance in well})},
             "passing instances": {self._instances(well)},
             "passing instances, stale": {self._instances(well)},
             "the holder of the lock": {machine for machine in living if machine not in self.servers} or {""},
-            "all instances": {_words(f"{self._node(_machine_of(each))}:{each.partition(':')[2]}" for each in self.deployed)},
+            "all instances": {self._names(self.deployed), self._names(set(self.deployed) - set(self.orphaned))},
         }
         for machine in self.addresses:
             dead = {"listed, critical", "not listed"} if machine in self.servers else {"listed, critical"}
@@ -45,6 +47,9 @@ class Truth:
     def _node(self, machine: str) -> str:
         return self.nodes.get(machine, machine)
 
+    def _names(self, instances: Iterable[str]) -> str:
+        return _words(f"{self._node(_machine_of(each))}:{each.partition(':')[2]}" for each in instances)
+
     def _instances(self, instances: Iterable[str]) -> str:
         parts = (instance.partition(":") for instance in instances)
         return _words(instance_at(self._node(machine), int(port), self.addresses[machine]) for machine, _, port in parts)
@@ -52,6 +57,10 @@ class Truth:
 
 def instance_at(node: str, port: int, address: str) -> str:
     return f"{node.lower()}:{port}@{address}"
+
+
+def members_at(addresses: Mapping[str, str]) -> str:
+    return _words(f"{node}@{address}" for node, address in addresses.items())
 
 
 def instances_in(entries: Json) -> str:
@@ -87,7 +96,13 @@ def verdicts_in(status: Json) -> str:
     found = [each for each in status["verdicts"] if each["state"] != "passing" and (each["subject"], each["state"]) != ("disk", "warning")]
     if status["state"] == "passing" or not found:
         return WELL
-    return " ".join(f"{each['subject']}: {each['text']}" for each in found)
+    return " ".join(f"{each['subject']}: {each['text']} {each.get('advice') or ''}".strip() for each in found)
+
+
+def admits(said: str, word: str) -> bool:
+    """Whether what ``Calls.status`` returned is an answer of the agent, other than ``WELL``, with this word. ``WELL`` is one word, and so
+    is the name of an error of the connection."""
+    return " " in said and word in said
 
 
 def _machine_of(instance: str) -> str:

@@ -157,16 +157,7 @@ class Etcd:
     def fill(self, value_bytes: int = BIG) -> None:
         """Writes until the database has reached its quota."""
         with grpc.insecure_channel(self.leader().client) as channel:
-            fill(channel, [("token", self._log_in(channel))] if self.user else [], value_bytes)
-
-    def _log_in(self, channel: grpc.Channel) -> str:
-        name, _, password = self.user.partition(":")
-        authenticate = channel.unary_unary(
-            "/etcdserverpb.Auth/Authenticate",
-            request_serializer=wire_pb2.AuthenticateRequest.SerializeToString,
-            response_deserializer=wire_pb2.AuthenticateResponse.FromString,
-        )
-        return str(authenticate(wire_pb2.AuthenticateRequest(name=name, password=password), timeout=COMMAND_LIMIT_S).token)
+            fill(channel, self.user, value_bytes)
 
     def make_space(self) -> None:
         """What an operator does about a full database: compact, defragment each member, end the alarm."""
@@ -178,15 +169,7 @@ class Etcd:
 
     def switch_auth_on(self, prefix: str, user: str, password: str) -> None:
         """From now on only root may do everything, and ``user`` what is below the prefix."""
-        for command in (
-            ["user", "add", ROOT],
-            ["user", "grant-role", "root", "root"],
-            ["role", "add", user],
-            ["role", "grant-permission", user, "--prefix=true", "readwrite", prefix],
-            ["user", "add", f"{user}:{password}"],
-            ["user", "grant-role", user, user],
-            ["auth", "enable"],
-        ):
+        for command in auth_commands(prefix, user, password):
             self.ctl(*command)
         self.user = ROOT
 
@@ -213,8 +196,22 @@ class Etcd:
         return "\n".join(f"--- {member.name}\n{member.running().output}" for member in self.members if member.process is not None)
 
 
-def fill(channel: grpc.Channel, metadata: Sequence[tuple[str, str]] = (), value_bytes: int = BIG) -> None:
-    """Writes keys below ``FILLER`` until the database has reached its quota. No compaction frees them."""
+def auth_commands(prefix: str, user: str, password: str) -> list[list[str]]:
+    """The arguments of ``etcdctl`` that switch access control on, with ``ROOT`` and one user."""
+    return [
+        ["user", "add", ROOT],
+        ["user", "grant-role", "root", "root"],
+        ["role", "add", user],
+        ["role", "grant-permission", user, "--prefix=true", "readwrite", prefix],
+        ["user", "add", f"{user}:{password}"],
+        ["user", "grant-role", user, user],
+        ["auth", "enable"],
+    ]
+
+
+def fill(channel: grpc.Channel, user: str = "", value_bytes: int = BIG) -> None:
+    """Writes keys below ``FILLER`` until the database has reached its quota. No compaction frees them. ``user`` is ``NAME:PASSWORD``."""
+    metadata = [("token", _log_in(channel, user))] if user else []
     put = channel.unary_unary(
         "/etcdserverpb.KV/Put",
         request_serializer=wire_pb2.PutRequest.SerializeToString,
@@ -229,6 +226,16 @@ def fill(channel: grpc.Channel, metadata: Sequence[tuple[str, str]] = (), value_
                 raise
             return
     raise AssertionError("etcd has no quota")
+
+
+def _log_in(channel: grpc.Channel, user: str) -> str:
+    name, _, password = user.partition(":")
+    authenticate = channel.unary_unary(
+        "/etcdserverpb.Auth/Authenticate",
+        request_serializer=wire_pb2.AuthenticateRequest.SerializeToString,
+        response_deserializer=wire_pb2.AuthenticateResponse.FromString,
+    )
+    return str(authenticate(wire_pb2.AuthenticateRequest(name=name, password=password), timeout=COMMAND_LIMIT_S).token)
 
 
 def run(command: Sequence[str], stdin: str = "") -> str:

@@ -12,10 +12,12 @@ import contextlib
 import itertools
 import os
 import random
+import re
 import secrets
 import shutil
 import socket
 import subprocess
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -48,12 +50,21 @@ class Host:
         ours = other or prepared_rostra()
         return replace(ours, command=["ip", "netns", "exec", self.namespace, *ours.command], namespace=self.namespace)
 
+    def received_bytes(self) -> Counter[str]:
+        """What has arrived on the open TCP connections, by the address of the other end."""
+        found: Counter[str] = Counter()
+        for address, count in re.findall(
+            r"([\d.]+)\]?:\d+\s+[^:]* wscale.* bytes_received:(\d+)", _run("ss", "-N", self.namespace, "-tinH")
+        ):
+            found[address] += int(count)
+        return found
+
 
 def reason_against() -> str:
     """Why there can be no such hosts here; nothing if there can."""
     if os.geteuid() != 0:
         return "network namespaces need root"
-    for program in ("ip", "tc"):
+    for program in ("ip", "tc", "ss"):
         if shutil.which(program) is None:
             return f"needs {program} (iproute2) on PATH"
     name = f"rostra-{os.getpid()}-try"
@@ -242,11 +253,12 @@ def _batch(namespace: str, commands: Sequence[str]) -> None:
     _run("ip", "-n", namespace, "-batch", "-", lines=commands)
 
 
-def _run(*command: str, lines: Sequence[str] = ()) -> None:
+def _run(*command: str, lines: Sequence[str] = ()) -> str:
     text = "".join(f"{line}\n" for line in lines)
     done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False)
     if done.returncode != 0:
         raise OSError(f"{' '.join(command)}: {done.stderr.strip()}")
+    return done.stdout
 
 
 def _try(*arguments: str) -> None:

@@ -1,0 +1,292 @@
+"""Faults with several steps, in which every process runs and answers can still be wrong.
+
+A scene lasts until the agents have shown what they make of it, and is alone in its round. It ends the run if the comparison fails. Its own
+rules only leave their problems in the history.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from typing import Final
+
+from tests.support.pressure import extra_s, stretched
+
+from ..harness.http import Json
+from . import access, checks, schedule, truth
+from .access import FAR, PRIMARY, REPLICATION, SERVICE
+from .agent import Agent
+from .calls import AFTER_FAILURE_S, Calls
+from .comparison import LIMIT_S, PAUSE_S, WORK_S, Comparison
+from .fleet import Fleet
+from .history import History, Kind, Rollback
+from .load import REGISTERS, Load
+from .machine import Machine, all_of
+from .services import FIRST_PORT
+from .strike import Strike
+
+ADMITS: Final = "the status is not well while a fault makes answers wrong"
+ALIKE: Final = "no two serving servers differ"
+TAGS_STAY: Final = "accepted tags are not lost"
+FULL_LIMIT_S: Final = 30.0
+"""From the failure of a service until its agent says that etcd does not take the change."""
+AFTER_RESTORE_S: Final = 10.0
+"""For so long the servers are watched before the operator decides."""
+WRITERS: Final = 8
+"""At once, so that the batches of the log have several entries."""
+MARKER_BYTES: Final = 50_000
+ORPHAN_PORT: Final = FIRST_PORT + 2
+
+
+class Scenes:
+    """The load goes on meanwhile."""
+
+    def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load, comparison: Comparison) -> None:
+        self._fleet = fleet
+        self._history = history
+        self._calls = calls
+        self._load = load
+        self._comparison = comparison
+
+    def by_name(self) -> Mapping[str, Callable[[Strike], Awaitable[None]]]:
+        servers = self._fleet.servers
+        return {
+            schedule.LEADER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.leader),
+            schedule.FOLLOWER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.rng.choice([s for s in servers if s is not it.leader])),
+            schedule.SERVICE_TOKEN: self._delete_service_token,
+            schedule.STARTS_ALONE: self._start_without_servers,
+            schedule.FULL_ETCD: self._fail_while_etcd_is_full,
+            schedule.RESTORE_ETCD: self._restore_etcd,
+            schedule.PASSWORD: self._change_password,
+            schedule.TOKEN_SOURCE: lambda it: self._cut_off_source(it, self._copy_a_policy),
+            schedule.VIEW_SOURCE: lambda it: self._cut_off_source(it, self._read_a_key),
+            schedule.REPLICATION_TOKEN: self._delete_replication_token,
+        }
+
+    async def deploy(self, client: Agent, port: int = FIRST_PORT + 1, token: str = "operator") -> None:
+        """Gives the client another instance, or takes it away if it has it."""
+        services, instance = self._fleet.services, f"{client.name}:{port}"
+        if instance in services.deployed:
+            await self._insist(client, "PUT", f"/v1/agent/service/deregister/{SERVICE}-{port}", token=token)
+        else:
+            await self._insist(client, "PUT", "/v1/agent/service/register", services.definition(client.name, port), token)
+        services.deployed ^= {instance}
+
+    # Servers that are cut off
+
+    async def _lose_agents(self, strike: Strike, server: Agent) -> None:
+        """It still reaches etcd, if the log is there."""
+        with self._cut_off(strike, server, self._fleet.everywhere):
+            await self._comparison.until_true()
+            await self._expect_trouble([server])
+
+    async def _cut_off_source(self, strike: Strike, send: Callable[[str], Awaitable[None]]) -> None:
+        """A server loses its own datacenter, and keeps the other one. Then tokens and instances change. No API names the server that a
+        stream of the second datacenter comes from, so ``send`` sends a large text through that stream, and the bytes are counted."""
+        far = self._fleet.far[0].host
+        before = far.received_bytes()
+        await send(strike.rng.randbytes(MARKER_BYTES).hex())
+        received = far.received_bytes() - before
+        source = max(self._fleet.servers, key=lambda server: received[server.host.address])
+        with self._cut_off(strike, source, self._fleet.machines):
+            await self._delete_a_token()
+            await self.deploy(strike.client)
+            await self._comparison.until_true()
+            await self._expect_trouble([source])
+
+    @contextlib.contextmanager
+    def _cut_off(self, strike: Strike, server: Agent, others: Sequence[Machine]) -> Iterator[None]:
+        strike.hit([server])
+        self._fleet.lan.partition([server.name], [each.name for each in others if each is not server])
+        with self._comparison.without(server, is_reachable=False):
+            yield
+        self._fleet.lan.mend_all()
+
+    async def _copy_a_policy(self, text: str) -> None:
+        name = f"marker-{text[:8]}"
+        await self._create("policy", {"Name": name, "Rules": f"# {text}\n"})
+
+        async def is_missing() -> str:
+            answer = await self._calls.ask(self._fleet.far[0], "GET", "/v1/acl/policies", "operator", is_local=True)
+            return answer.problem or ("" if any(policy["Name"] == name for policy in answer.body) else "a new policy is not copied")
+
+        await self._demand(is_missing)
+
+    async def _read_a_key(self, text: str) -> None:
+        """The client reads keys on the stream of its views."""
+        await self._insist(self._fleet.servers[0], "PUT", "/v1/kv/marker", text.encode())
+        await self._insist(self._fleet.far[1], "GET", "/v1/kv/marker")
+
+    # Tokens
+
+    async def _delete_service_token(self, strike: Strike) -> None:
+        """An instance has a token of its own. That is deleted, and then the instance fails."""
+        services, name = self._fleet.services, f"orphan-{strike.rng.getrandbits(32)}"
+        instance = f"{strike.client.name}:{ORPHAN_PORT}"
+        if self._fleet.has_acl:
+            await self._create("token", access.service_token(name))
+        await self.deploy(strike.client, ORPHAN_PORT, name)
+        await self._comparison.until_true()
+        if self._fleet.has_acl:
+            await self._delete_token(name)
+        services.orphaned.add(instance)
+        with services.failure_of(instance):
+            await self._comparison.until_true()
+            await self.deploy(strike.client, ORPHAN_PORT)
+        services.orphaned.remove(instance)
+
+    async def _delete_replication_token(self, strike: Strike) -> None:
+        """The second datacenter no longer learns that tokens are deleted."""
+        await self._delete_token(REPLICATION)
+        await self._delete_a_token()
+        await self._expect_trouble(strike.hit(self._fleet.far))
+        await self._create("token", access.replication_token())
+
+    async def _delete_a_token(self) -> None:
+        """One of the load, which every agent knows."""
+        since_s = self._history.now_s()
+
+        async def renew() -> str:
+            await self._load.renew_token()
+            is_done = any(call.is_certain and not call.value and call.began_s > since_s for call in self._history.of(Kind.TOKEN))
+            return "" if is_done else "no token could be deleted"
+
+        await self._demand(renew)
+
+    async def _start_without_servers(self, strike: Strike) -> None:
+        """The client accepts new tags, restarts, and is asked with a valid token. Only then the servers return."""
+        fleet, client = self._fleet, strike.client
+        strike.hit([*fleet.servers, client])
+
+        async def announce(role: str) -> None:
+            await self._insist(client, "PUT", "/v1/agent/service/register", {"Name": "db", "Tags": [role], "EnableTagOverride": True})
+
+        async def lacks(role: str) -> str:
+            answer = await self._calls.ask(client, "GET", "/v1/catalog/service/db")
+            tags = [entry["ServiceTags"] for entry in answer.body or ()]
+            return answer.problem or ("" if tags == [[role]] else f"{client.name} has accepted the tag {role}, but the catalog has {tags}")
+
+        async def is_silent() -> str:
+            call, _ = await self._calls.read(Kind.READ, client, REGISTERS[0])
+            return "" if call.problem[:1].isdigit() else f"{call} is no error of the agent"
+
+        await announce("replica")
+        await self._judge(TAGS_STAY, lambda: lacks("replica"), LIMIT_S)
+        with all_of(server.off() for server in fleet.servers):
+            await announce("primary")
+            with client.off():
+                pass
+            await self._demand(is_silent)
+        await self._judge(TAGS_STAY, lambda: lacks("primary"), LIMIT_S)
+        await self._insist(client, "PUT", "/v1/agent/service/deregister/db")
+
+    # etcd
+
+    async def _fail_while_etcd_is_full(self, strike: Strike) -> None:
+        fleet = self._fleet
+        strike.hit(fleet.etcd.members)
+        await asyncio.to_thread(fleet.etcd.fill_surely)
+        with fleet.services.failure_of(f"{strike.client.name}:{FIRST_PORT}"):
+            await self._expect_trouble([strike.client], "etcd", FULL_LIMIT_S)
+            await asyncio.to_thread(fleet.etcd.make_space)
+            await self._comparison.until_true()
+
+    async def _change_password(self, strike: Strike) -> None:
+        """The operator reloads every server but the leader."""
+        fleet, (leader,) = self._fleet, strike.hit([strike.leader])
+        await asyncio.to_thread(fleet.etcd.change_password)
+        for server in fleet.on_etcd:
+            if server is not leader:
+                server.reload()
+        with self._comparison.without(leader, is_reachable=True):
+            await self._expect_trouble([leader], "etcd")
+            await self._comparison.until_true()
+        leader.reload()
+
+    async def _restore_etcd(self, strike: Strike) -> None:
+        """The servers go on running. One is restarted, and gets more writes than were lost. Then the operator follows the guide."""
+        fleet, history = self._fleet, self._history
+        strike.hit(fleet.storage)
+        with all_of(server.paused() for server in fleet.on_etcd):  # so that each write is clearly before or after the snapshot
+            copied_s = history.now_s()
+            fleet.etcd.save()
+        await asyncio.gather(*(self._load.register_at(strike.leader) for _ in range(strike.rng.randint(5, 20))))
+        with all_of(member.off() for member in fleet.etcd.members):
+            await asyncio.sleep(PAUSE_S)
+            fleet.etcd.restore()
+            history.rollbacks.append(Rollback(copied_s, history.now_s()))
+        await self._load.watch_anew()
+        await self._expect_trouble(fleet.servers, "etcd")
+        with (restarted := strike.rng.choice(fleet.servers)).off():
+            pass
+        await self._watch_servers_beside(restarted)
+        for datacenter in (PRIMARY, FAR)[: fleet.mode.datacenters]:
+            await asyncio.to_thread(fleet.etcd.accept_restore, datacenter)
+        await self._load.watch_anew()
+
+    async def _watch_servers_beside(self, restarted: Agent) -> None:
+        """A server may refuse to answer. If it answers, it has every write since the restore, and none that was rolled back."""
+        history, problems = self._history, self._history.verdicts.setdefault(ALIKE, [])
+        until_s = history.now_s() + AFTER_RESTORE_S + extra_s(2.0)
+
+        async def write() -> None:
+            written = 0
+            while written < 15 and history.now_s() < until_s:
+                written += await self._load.register_at(restarted)
+
+        async def read(server: Agent) -> None:
+            while (asked_s := history.now_s()) < until_s:
+                answer = await self._calls.ask(server, "GET", "/v1/catalog/nodes?consistent", within_s=3.0)
+                if not answer.problem:
+                    nodes = {server.name: {node["Node"] for node in answer.body}}
+                    problems.extend(checks.nothing_acknowledged_is_lost(history, nodes, asked_s)[:1])
+                await asyncio.sleep(PAUSE_S)
+
+        await asyncio.gather(*(write() for _ in range(WRITERS)), *map(read, self._fleet.servers))
+
+    # Rules and requests
+
+    async def _expect_trouble(self, agents: Sequence[Agent], word: str = "", limit_s: float = checks.WRONG_S) -> None:
+        """The status of each agent must say that it is not well, with this word."""
+
+        async def denies(agent: Agent) -> str:
+            said = await self._calls.status(agent)
+            return "" if truth.admits(said, word) else f"the status at {agent.name} is {said!r}{word and f', and must name {word}'}"
+
+        await asyncio.gather(*(self._judge(ADMITS, lambda agent=agent: denies(agent), limit_s) for agent in agents))
+
+    async def _judge(self, rule: str, look: Callable[[], Awaitable[str]], limit_s: float) -> None:
+        began_s, problems = self._history.now_s(), self._history.verdicts.setdefault(rule, [])
+        if problem := await self._wait(look, limit_s):
+            problems.append(f"from {began_s:.2f} to {self._history.now_s():.2f} s: {problem}")
+
+    async def _demand(self, look: Callable[[], Awaitable[str]]) -> None:
+        """For a step without which the scene cannot go on."""
+        problem = await self._wait(look, LIMIT_S)
+        assert not problem, problem
+
+    async def _wait(self, look: Callable[[], Awaitable[str]], limit_s: float) -> str:
+        """Looks until there is no problem. Returns the last one if the time is over, which takes longer on an overrun machine."""
+        began_s = self._history.now_s()
+        while (problem := await look()) and self._history.now_s() < began_s + limit_s + extra_s(WORK_S):  # noqa: ASYNC110
+            await asyncio.sleep(PAUSE_S)
+        return problem
+
+    async def _create(self, kind: str, body: Json) -> None:
+        await self._insist(self._fleet.servers[0], "PUT", f"/v1/acl/{kind}", body, done="already")
+
+    async def _delete_token(self, name: str) -> None:
+        await self._insist(self._fleet.servers[0], "DELETE", f"/v1/acl/token/{access.accessor_of(name)}")
+
+    async def _insist(self, agent: Agent, method: str, path: str, body: Json = b"", token: str = "operator", done: str = "") -> None:
+        """Repeats a request after errors that clients repeat. An earlier attempt may have succeeded: then a later one gets 404, or an
+        error with the word ``done``."""
+        until_s, is_repeated = self._history.now_s() + stretched(WORK_S), False
+        while (answer := await self._calls.ask(agent, method, path, token, body)).problem:
+            if is_repeated and (answer.status == 404 or (done and done in answer.problem)):
+                break
+            assert answer.status not in (400, 403, 404), f"{path} at {agent.name}: {answer.problem}"
+            assert self._history.now_s() < until_s, f"{path} at {agent.name}: {answer.problem}"
+            is_repeated = True
+            await asyncio.sleep(AFTER_FAILURE_S)
