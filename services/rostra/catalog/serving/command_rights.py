@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, assert_never
 
-from rostra.catalog.core.registrations import changes_node
+from rostra.catalog.core.registrations import changes_node, check_type
 from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Key
 from rostra.common.access.caller import Caller
@@ -191,8 +191,12 @@ class _Rights:
         self._new_services[key] = service.name
 
     def _write_check(self, node: str, check: Check) -> None:
-        """A check with the same ID may have been that of another service, or of the node."""
+        """A check with the same ID may have been that of another service, or of the node. For a new status or output alone, the right on
+        the node is enough. So an agent can report the failure of a service whose token is gone."""
         old = self._store.checks.get((fold(node), fold(check.check_id or check.name)))
+        if old is not None and self._caller.permissions.allows(Resource.NODE, WRITE, self._known_name(node)) and _is_result(check, old):
+            self._require_on_node(Resource.NODE, node)
+            return
         for service_id in dict.fromkeys((fold(check.service_id), fold(check.service_id if old is None else old.service_id))):
             key = (fold(node), service_id)
             known = self._store.services.get(key) if service_id else None
@@ -254,6 +258,12 @@ class _Rights:
         """The name of the node as it is stored."""
         known = self._store.nodes.get(fold(node))
         return node if known is None else known.name
+
+
+def _is_result(check: Check, old: Check) -> bool:
+    """Whether ``check`` changes nothing of ``old`` but status and output. The catalog sets the fields that are not compared."""
+    given = (check.check_id or check.name, check.name, check.notes, check.service_id, check.type or check_type(check.definition))
+    return given == (old.check_id, old.name, old.notes, old.service_id, old.type) and check.definition == old.definition
 
 
 def _resource_of(session: Session) -> Resource:

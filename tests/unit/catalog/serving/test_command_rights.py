@@ -1,6 +1,7 @@
 """The rights that clients need for each command. tests/interop compares some of them with Consul."""
 
 import pytest
+from msgspec.structs import replace
 
 from rostra.catalog.serving.command_rights import check_command, find_refusals
 from rostra.common.access import Caller, Level, Permissions, Policy, read_rules
@@ -8,7 +9,17 @@ from rostra.common.access.caller import unrestricted
 from rostra.common.model.access import AccessKind, BeginAccess, ExpireTokens, RemoveAccess, SetAccess
 from rostra.common.model.access import Policy as StoredPolicy
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration
-from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, Node, Registration, RestorePart, Service
+from rostra.common.model.catalog import (
+    Check,
+    CheckDefinition,
+    CoordinateUpdate,
+    Deregistration,
+    HealthStatus,
+    Node,
+    Registration,
+    RestorePart,
+    Service,
+)
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.keys import (
@@ -150,6 +161,44 @@ def test_a_command_needs_these_rights_and_no_less(store, command, needs):
         fewer = Permissions([Policy("p", [rule for rule in rules if rule is not left_out])], datacenter="dc1", default=Level.DENY)
         with pytest.raises(PermissionDenied, match=r"^Permission denied: .* lacks permission"):
             check_command(command, Caller("1234", fewer), store)
+
+
+FAILED = Check("n1", "web-check", "alive", HealthStatus.CRITICAL, output="refused", service_id="w1")
+WAYS = [
+    lambda check: Registration(SAME, skip_node_update=True, checks=(check,)),
+    lambda check: CommandGroup((Registration(SAME, checks=(check,)),)),
+    lambda check: Transaction((CheckOperation(SET, check),)),
+    lambda check: Transaction((CheckOperation(CatalogVerb.CAS, check),)),
+]
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_the_right_on_a_node_covers_status_and_output_of_its_checks(store, way):
+    for check in (FAILED, replace(FAILED, status=HealthStatus.PASSING)):
+        for rules in (node_write("n1"), service_write("web")):
+            assert check_command(way(check), caller(rules), store)
+        for rules in (node_write("n2"), service_write("db"), 'node "n1" { policy = "read" }'):
+            with pytest.raises(PermissionDenied):
+                check_command(way(check), caller(rules), store)
+
+
+OTHER_VALUES = {
+    "check_id": "_service_maintenance:w1",
+    "name": "other",
+    "notes": "other",
+    "service_id": "d1",
+    "type": "http",
+    "definition": CheckDefinition(tcp="10.0.0.1:22"),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("field", OTHER_VALUES)
+def test_the_right_on_a_node_covers_nothing_else_of_a_check_of_a_service(store, way, field):
+    set_by_catalog = {"node", "service_name", "service_tags", "create_index", "modify_index", "status_since_ns"}
+    assert {*OTHER_VALUES, *set_by_catalog, "status", "output"} == set(Check.__struct_fields__), "a new field needs a decision"
+    with pytest.raises(PermissionDenied, match="service:write"):
+        check_command(way(replace(FAILED, **{field: OTHER_VALUES[field]})), caller(node_write("n1")), store)
 
 
 def test_a_prefix_of_keys_is_only_deleted_if_no_narrower_rule_forbids_it(store):
