@@ -19,9 +19,11 @@ from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Dereg
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
+from rostra.local.hidden_failures import HiddenFailures
 from rostra.local.refusals import Refusals
 from rostra.local.rules import MAX_SYNC_BYTES, command_bytes
 from rostra.local.spellings import catalog_key
+from rostra.local.tag_overrides import TagOverrides
 
 CHECKS_AT_ONCE: Final = 32
 """Most checks that one command carries together with their service."""
@@ -48,6 +50,7 @@ class AntiEntropy:
     ``tokens`` are those of the agent; None: access control is off."""
 
     def __init__(self, state: LocalState, tokens: OwnTokens | None = None, *, check_update_interval_s: float) -> None:
+        self.tags = TagOverrides(state)
         self._state = state
         self._credentials = CredentialRules(tokens)
         self._check_update_interval_s = check_update_interval_s
@@ -63,6 +66,9 @@ class AntiEntropy:
         self._under_way: set[str] = set()
         """Keys of the steps in flight."""
         self._refusals = Refusals()
+        self._hidden = HiddenFailures()
+        self._holds_services = False
+        """Whether no service is sent, because the catalog refuses a failed check of the node."""
         self._tokens: dict[str, str] = {}
         """The token of each registration that has one, by key, until the catalog has removed the entry."""
         self._output_due: dict[str, float] = {}
@@ -85,6 +91,11 @@ class AntiEntropy:
         """The keys of which the catalog lacks a change, with the time of that change, the oldest first. A delayed output is none."""
         return self._unsynced_since
 
+    @property
+    def has_due(self) -> bool:
+        """Whether any key must be sent now."""
+        return bool(self._differing)
+
     def has_service(self, service_id: str) -> bool:
         """Whether the catalog is known to have the service."""
         return self._there.get(catalog_key(node_service_key(service_id))) is not None
@@ -98,24 +109,33 @@ class AntiEntropy:
         for key in keys:
             self._judge(catalog_key(key), now)
 
-    def compare(self, values: Iterable[Value], now: float, *, is_blind: bool = False) -> None:
+    def compare(self, values: Iterable[Value], now: float, *, is_blind: bool = False, hides: bool = False) -> None:
         """Compares everything. ``values`` are all entries of this node in the catalog (the topic ``node:NAME``). Unknown entries stay
         unknown until they are sent again: a command without a result may still take effect later. ``is_blind``: the
-        catalog cannot be read, and is taken as empty."""
+        catalog cannot be read, and is taken as empty. ``hides``: it has further entries, which the agent's token may not read."""
         self._is_blind = is_blind
         unknown = dict.fromkeys(key for key, value in self._there.items() if value is None)
-        self._there = {}
+        self._there, services, member_index = {}, [], 0
         for value in values:
             match value:
                 case Node():
                     self._there[NODE_ENTRY_KEY] = value
                 case Service():
                     self._there[catalog_key(node_service_key(value.id))] = value
-                    self._state.override_tags(value.id, value.tags)
+                    services.append(value)
                 case Check() if value.check_id.lower() != SERF_HEALTH.lower():
                     self._there[catalog_key(node_check_key(value.check_id))] = value
                     self._state.adopt_status(value, now)
+                case Check():
+                    member_index = value.modify_index
+        for service in services:
+            self.tags.compare(service, member_index)
+        unseen = self._state.services() if is_blind or hides else ()
+        self._hidden.compared(self._there, (catalog_key(node_service_key(each)) for each in unseen))
         self._there |= unknown
+        self._judge_all(now)
+
+    def _judge_all(self, now: float) -> None:
         keys = [NODE_ENTRY_KEY, *map(node_service_key, (*self._state.own_services(), *self._state.services()))]
         keys += map(node_check_key, self._state.checks())
         for key in dict.fromkeys((*map(catalog_key, keys), *self._there, *self._differing)):
@@ -133,18 +153,34 @@ class AntiEntropy:
         ``failed`` or ``refused``."""
         for key in keys:
             if key in self._differing and key not in self._under_way:
-                step = self._step(self._before(key))
-                self._under_way.update(step.leaves)
-                self._state.note_sent(*step.leaves.values())
-                self._there.update(dict.fromkeys(step.leaves))
-                yield step
+                yield self._begin(self._step(self._before(key)))
 
-    def done(self, step: Step, now: float) -> None:
-        """Records that the catalog has applied the step."""
+    def withdrawals(self, refused: Step) -> Iterator[Step]:
+        """Yields the removals of the instances that stay healthy in the catalog because it has refused a failed check on its own.
+        The caller must treat them as those of ``steps``."""
+        key, check = next(iter(refused.leaves.items()))
+        if not isinstance(check, Check) or key not in self._hidden or self._state.awaits_result(check):
+            return
+        for service_id in [check.service_id] if check.service_id else self._state.services():
+            service = catalog_key(node_service_key(service_id))
+            if self._hidden.may_show(service_id) and service not in self._under_way:
+                yield self._begin(self._removal_of_service(service, service_id))
+
+    def _begin(self, step: Step) -> Step:
+        self._under_way.update(step.leaves)
+        self._state.note_sent(*step.leaves.values())
+        self._there.update(dict.fromkeys(step.leaves))
+        return step
+
+    def done(self, step: Step, now: float, index: int = 0) -> None:
+        """Records that the catalog has applied the step, at this index of the log."""
         self._under_way.difference_update(step.leaves)
         for key, value in step.leaves.items():
             self._refusals.forget(key)
             self._unsynced_since.pop(key, None)
+            self._hidden.written(key, value)
+            if isinstance(value, Service):
+                self.tags.delivered(value, index)
             if value is None:
                 self._there.pop(key, None)
                 self._tokens.pop(key, None)
@@ -154,19 +190,29 @@ class AntiEntropy:
 
     def failed(self, step: Step, now: float) -> None:
         """Records that the result of the step is unknown."""
+        for key, value in step.leaves.items():
+            self._hidden.maybe_written(key, value)
+        self._end(step, now)
+
+    def _end(self, step: Step, now: float) -> None:
         self._under_way.difference_update(step.leaves)
         for key in step.leaves:
             self._judge(key, now)
 
     def refused(self, step: Step, now: float, jitter: float = 1.0) -> bool:
         """Records that the catalog refused the step. Its entries are sent again after they change, or after a pause. Returns whether this
-        is news, and not the refusal of the same entry again."""
-        is_news = False
+        is news, and not the refusal of the same entry again. If the catalog may have an older state of a refused service, its checks stay
+        due: on their own they need fewer rights."""
+        is_news, service = False, step.command.service if isinstance(step.command, Registration) else None
         for key, value in step.leaves.items():
             here = self._here(key)
+            if isinstance(value, Check):
+                if service is not None and self._hidden.may_show(service.id):
+                    continue
+                self._hidden.refused(key, value)
             if here is value or (isinstance(here, Check) and here == value):
                 is_news |= self._refusals.add(key, here, now, jitter)
-        self.failed(step, now)
+        self._end(step, now)
         return is_news
 
     def rights_changed(self, now: float) -> None:
@@ -181,6 +227,9 @@ class AntiEntropy:
             self._unsynced_since.setdefault(key, now)
         else:
             self._unsynced_since.pop(key, None)
+        if self._holds_services != self._hidden.concern_node:
+            self._holds_services = self._hidden.concern_node
+            self._judge_all(now)
 
     def _is_built_in(self, key: str) -> bool:
         return any(key == catalog_key(node_service_key(service_id)) for service_id in self._state.own_services())
@@ -191,7 +240,13 @@ class AntiEntropy:
         self._differing.pop(key, None)
         if isinstance(here, Service | Check):
             self._note_token(key, here)
-        if key in self._left_to_leader or self._refusals.holds(key, here, now):
+        kind, _, folded = key.partition(SEPARATOR)
+        if kind == "service":
+            self.tags.follow(folded, here if isinstance(here, Service) else None)
+        self._hidden.follow(key, here)
+        is_of_service = isinstance(here, Service) or (isinstance(here, Check) and bool(here.service_id))
+        if key in self._left_to_leader or self._refusals.holds(key, here, now) or (self._holds_services and is_of_service):
+            self._output_due.pop(key, None)  # a deadline in the past would wake the push again and again
             return
         if self._is_blind and isinstance(here, Service | Check) and self._state.awaits_result(here):
             self._output_due.pop(key, None)
@@ -260,13 +315,16 @@ class AntiEntropy:
                 pass
             case _:
                 name = folded
-        credentials, is_alone = self._credentials.for_removal(self._tokens.get(key, "")), key in self._refusals
         if kind == "service":
-            gone = {each: None for each, value in self._there.items() if isinstance(value, Check) and value.service_id.lower() == folded}
-            return Step(
-                Deregistration(node.name, service_id=name), f"removal of service '{name}'", {key: None, **gone}, credentials, is_alone
-            )
-        return Step(Deregistration(node.name, check_id=name), f"removal of check '{name}'", {key: None}, credentials, is_alone)
+            return self._removal_of_service(key, name)
+        command, credentials = Deregistration(node.name, check_id=name), self._credentials.for_removal(self._tokens.get(key, ""))
+        return Step(command, f"removal of check '{name}'", {key: None}, credentials, is_alone=key in self._refusals)
+
+    def _removal_of_service(self, key: str, service_id: str) -> Step:
+        command, folded = Deregistration(self._state.node.name, service_id=service_id), service_id.lower()
+        gone = {each: None for each, value in self._there.items() if isinstance(value, Check) and value.service_id.lower() == folded}
+        credentials = self._credentials.for_removal(self._tokens.get(key, ""))
+        return Step(command, f"removal of service '{service_id}'", {key: None, **gone}, credentials, is_alone=key in self._refusals)
 
     def _token_of_service(self, check: Check) -> str | None:
         return self._tokens.get(catalog_key(node_service_key(check.service_id)))
@@ -274,15 +332,19 @@ class AntiEntropy:
     def _credentials_of(self, here: Service | Check) -> Credentials:
         # Maintenance that was ordered elsewhere has no token, and takes that of its service.
         service = self._state.service(here.service_id) if isinstance(here, Check) and here.type == MAINTENANCE else None
-        return self._credentials.for_registration(self._state.token(here), is_defined=self._state.is_defined(service or here))
+        own, is_defined = self._state.token(here), self._state.is_defined(service or here)
+        if isinstance(here, Check):
+            return self._credentials.for_check(own, self._token_of_service(here) or "", is_defined=is_defined)
+        return self._credentials.for_registration(own, is_defined=is_defined)
 
     def _differing_checks(self, service_id: str) -> Iterator[Check]:
-        """Yields the checks to send with their service. A check with another token goes in a command of its own."""
+        """Yields the checks to send with their service. A check with another token goes in a command of its own. A refused failure always
+        goes with it, so that the service does not return without it."""
         token = self._tokens.get(catalog_key(node_service_key(service_id)), "")
         for check in self._state.checks_of(service_id):
             key = catalog_key(node_check_key(check.check_id))
             is_due = key in self._differing and key not in self._under_way and self._here(key) is check
-            if is_due and self._tokens.get(key, "") == token:
+            if (is_due and self._tokens.get(key, "") == token) or (key in self._hidden and self._here(key) is check):
                 yield check
 
 

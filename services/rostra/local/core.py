@@ -108,6 +108,10 @@ class LocalState:
         """Registered services by ID, sorted, without the built-in ones."""
         return {service_id: record.service for service_id, record in sorted(self._services.items())}
 
+    def registered_tags(self, service_id: str) -> tuple[str, ...]:
+        """Returns the tags of a registered service without an override."""
+        return self._services[service_id].registered.tags
+
     def own_services(self) -> Mapping[str, Service]:
         """Built-in services by ID."""
         return self._own

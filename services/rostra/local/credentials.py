@@ -1,7 +1,8 @@
 """The tokens that an entry of this node is written with, in the order in which they are tried. Pure.
 
 As in Consul, a registration uses the token that made it, and the node that of the agent. A removal may use any of them: otherwise a service
-whose token was deleted first could never be removed (https://github.com/hashicorp/consul/issues/8078).
+whose token was deleted first could never be removed (https://github.com/hashicorp/consul/issues/8078). So may a check: otherwise its
+failure would not reach the catalog.
 """
 
 from __future__ import annotations
@@ -63,6 +64,11 @@ class CredentialRules:
             return _first_to_last(own, "", is_bound=bool(own))
         first = own or (tokens.for_definitions if is_defined else tokens.for_requests)
         return _first_to_last(first, tokens.for_agent, tokens.for_requests, is_bound=bool(own))
+
+    def for_check(self, own: str, of_service: str, *, is_defined: bool) -> Credentials:
+        """For a check on its own. The agent has judged the right of each request that made or changed the check (``guard``)."""
+        first = self.for_registration(own, is_defined=is_defined).secrets[0]
+        return _first_to_last(first, *self.for_removal(of_service).secrets)
 
     def for_removal(self, own: str) -> Credentials:
         tokens = self._tokens

@@ -27,6 +27,7 @@ from rostra.local.records import Registered
 from rostra.local.rules import is_script
 from rostra.local.runs import CheckRuns
 from rostra.local.storage import LocalStore
+from rostra.local.tag_file import TagFile
 from rostra.local.ttl_states import TtlStates
 from rostra.views.reader import Reader, Writer
 
@@ -59,12 +60,15 @@ class LocalDriver:
         wall: Callable[[], float] = time.time,
         tls_for_checks: OwnTls | None = None,
         population: Callable[[], int] = lambda: 0,
+        tag_file: TagFile | None = None,
     ) -> None:
         self.state = state
         self._ttl_states = ttl_states
         self._wall = wall
         self._changes = Changes(state, store, self._changed)
-        self._push = Push(state, reader, writer, rng, tokens, check_update_interval_s=check_update_interval_s, population=population)
+        self._push = Push(
+            state, reader, writer, rng, tokens, check_update_interval_s=check_update_interval_s, population=population, tag_file=tag_file
+        )
         self._credentials = CredentialRules(tokens)
         self._runs = CheckRuns(
             state.node.name,
@@ -122,6 +126,7 @@ class LocalDriver:
                 state.restore_ttl(check_id, status, output, left_s, now)
 
         self._changes.open(take)
+        self._push.load()
 
     async def change(self, make: Change) -> None:
         """Changes registrations. When it returns, the change is durable and normally in the catalog (see ``Push.wait_until_synced``). If it

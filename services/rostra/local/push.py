@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from prometheus_client import Counter, Gauge
 
-from rostra.common.model.catalog import Node, Registration
+from rostra.common.model.catalog import Deregistration, Node, Registration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.lag import Lag
@@ -28,6 +28,7 @@ from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
 from rostra.local.spellings import catalog_key
+from rostra.local.tag_file import TagFile
 from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading, Writer
 from rostra.views.view import View
@@ -89,6 +90,7 @@ class Push:
         *,
         check_update_interval_s: float,
         population: Callable[[], int] = lambda: 0,
+        tag_file: TagFile | None = None,
     ) -> None:
         self.synced = False
         self._state = state
@@ -96,6 +98,7 @@ class Push:
         _REFUSED.set_function(lambda: self._difference.refused_entries)
         self._credentials = CredentialRules(tokens)
         self._callers = Callers()
+        self._tag_file = tag_file or TagFile(None)
         self._reader = reader
         self._writer = writer
         self._rng = rng
@@ -115,10 +118,20 @@ class Push:
         self._last_error = (-math.inf, "")
         """The time and the text of the last failure of a write or a comparison."""
 
+    def load(self) -> None:
+        """Reads which tags the catalog has got in the last run. Call it once, when ``state`` has the registrations of that run."""
+        self._difference.tags.restore(self._tag_file.load())
+        self._keep_tags()
+
+    def _keep_tags(self) -> None:
+        if (deliveries := self._difference.tags.take_changed()) is not None:
+            self._tag_file.keep(deliveries)
+
     def note(self, keys: Collection[str]) -> None:
         """Queues the changed ``keys`` for the catalog."""
         deadline = self._difference.deadline
         self._difference.note(keys, asyncio.get_running_loop().time())
+        self._keep_tags()
         if self._settle(keys) or deadline != self._difference.deadline:
             self._news.set()
 
@@ -246,6 +259,8 @@ class Push:
                 self.synced = True
             if compares:
                 self._failures = 0
+            if self._difference.has_due:  # a refusal, or its end, has made other keys due
+                continue
             try:
                 async with asyncio.timeout_at(min(self._compare_at, self._difference.deadline or math.inf)):
                     await self._news.wait()
@@ -288,7 +303,8 @@ class Push:
             return
         self._is_blind = self._has_new_history = False
         self._holder = _holder(node)
-        self._difference.compare(node.values(), loop.time())
+        self._difference.compare(node.values(), loop.time(), hides=node.hides)
+        self._keep_tags()
         self._settle(self._callers.keys())
         self._compare_at = loop.time() + full_sync_interval_s(self._population()) * self._rng.uniform(1.0, 1.5)
 
@@ -370,8 +386,22 @@ class Push:
         first, *others = map(str, refusals)
         reason = f"{first}; with the agent's tokens: {'; '.join(others)}" if others else first
         log.log(logging.WARNING if is_news else logging.DEBUG, "the catalog refuses %s", step.action, extra={"reason": reason})
+        if isinstance(refusals[0], LASTING):
+            await self._withdraw(step, loop, is_news=is_news)
         self._settle(step.leaves)
         return refusals[0]
+
+    async def _withdraw(self, refused: Step, loop: asyncio.AbstractEventLoop, *, is_news: bool) -> None:
+        """Removes the instances that would stay healthy in the catalog because of a refusal."""
+        for removal in self._difference.withdrawals(refused):
+            assert isinstance(removal.command, Deregistration)
+            about = {"service": removal.command.service_id, "refused": refused.action}
+            if not await self._push_some([removal], loop):
+                advice = "Register the service again with a token that may write it."
+                log.warning("an instance has left the catalog, which refuses its failure", extra={**about, "advice": advice})
+            elif is_news:
+                advice = "Give the agent a token with node:write on its node."
+                log.error("a failed instance may still be in DNS: no token may remove it", extra={**about, "advice": advice})
 
     async def _write(self, steps: Sequence[Step], token: str) -> RostraError | None:
         """Sends ``steps`` as one atomic write. Returns the error if the catalog refused it, unless it refused the node itself."""
@@ -380,7 +410,7 @@ class Push:
         STEP.set(self._callers.step_of(catalog_key(key) for step in steps for key in step.leaves))
         try:
             with acting_for(token):
-                await self._writer.write(commands[0] if len(commands) == 1 else CommandGroup(tuple(commands)))
+                index = await self._writer.write(commands[0] if len(commands) == 1 else CommandGroup(tuple(commands)))
         except RostraError as error:
             _PUSHES.labels("failed").inc(len(steps))
             self._last_error = loop.time(), str(error)
@@ -393,11 +423,12 @@ class Push:
         self._heard_at = loop.time()
         _PUSHES.labels("done").inc(len(steps))
         for step in steps:
-            self._difference.done(step, loop.time())
+            self._difference.done(step, loop.time(), index)
             self._settle(step.leaves)
             if isinstance(step.command, Registration) and step.command.service is not None:
                 self._pushed.add(step.command.service.id)
             log.info("synced %s", step.action)
+        self._keep_tags()
         return None
 
     def _report_own(self) -> None:

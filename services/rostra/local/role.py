@@ -25,6 +25,7 @@ from rostra.local.events import EventLog, Gossip
 from rostra.local.orders import Orders
 from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore
+from rostra.local.tag_file import TagFile
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
 from rostra.views.callers import Callers
@@ -80,6 +81,7 @@ class LocalRole:
             state=state,
             store=LocalStore(settings.folder),
             ttl_states=TtlStates(settings.folder / "ttl" if settings.folder is not None else None),
+            tag_file=TagFile(settings.folder),
             reader=reader,
             population=population,
             writer=WatchedWriter(writer, callers, self.rights_changed) if callers is not None else writer,

@@ -29,6 +29,7 @@ class View:
     """What the catalog has of the node."""
 
     def __init__(self, values: Sequence[Value], loads: int, history: str = "first") -> None:
+        self.hides = False
         self.loads = loads
         self.history = history
         self._values = values

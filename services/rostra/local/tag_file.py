@@ -1,0 +1,48 @@
+"""Stores which tags the catalog has got (``tag_overrides``), so that a restart loses neither new tags nor an override.
+
+The file is written without fsync. If a power cut damages it, the tags of the registrations win.
+"""
+
+from __future__ import annotations
+
+import logging
+from pathlib import Path
+
+import msgspec
+
+from rostra.local.tag_overrides import Deliveries
+
+log = logging.getLogger("rostra.local")
+
+
+class TagFile:
+    """The file ``tags.json`` in ``folder``. If ``folder`` is None, nothing is stored."""
+
+    def __init__(self, folder: Path | None) -> None:
+        self._path = folder / "tags.json" if folder is not None else None
+        self._has_failed = False
+
+    def load(self) -> Deliveries | None:
+        """Returns None if there is no file."""
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=Deliveries) if self._path is not None else None
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError) as error:
+            log.warning("overridden tags are not restored", extra={"file": self._path, "reason": error})
+            return Deliveries()
+
+    def keep(self, deliveries: Deliveries) -> None:
+        """Replaces the content. Logs the first of several consecutive failures."""
+        if self._path is None:
+            return
+        scratch = self._path.with_suffix(".new")
+        try:
+            scratch.touch(mode=0o600)
+            scratch.write_bytes(msgspec.json.encode(deliveries))
+            scratch.replace(self._path)
+            self._has_failed = False
+        except OSError as error:
+            if not self._has_failed:
+                log.warning("overridden tags cannot be stored; a restart may lose them", extra={"reason": error})
+            self._has_failed = True

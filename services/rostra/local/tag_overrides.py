@@ -1,0 +1,96 @@
+"""Decides whose tags count if a service has ``enable_tag_override``, and the catalog has other tags than this node. Pure.
+
+The catalog's tags win only over tags that it has got from this node, because only then can another client have overridden them.
+"""
+
+from __future__ import annotations
+
+import zlib
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.common.model.catalog import Service
+from rostra.common.model.topics import SEPARATOR
+from rostra.local.core import LocalState
+
+MAX_REPLACED: Final = 4096
+"""Most replaced sets of tags that are remembered, of all services together. The oldest one is forgotten first."""
+
+
+class Delivery(Struct, frozen=True):
+    """The catalog has got the tags of a registration. At the log index ``index`` it had ``shown``: these, or an override of them."""
+
+    registered: tuple[str, ...]
+    shown: tuple[str, ...]
+    index: int
+
+
+class Deliveries(Struct):
+    """What must survive a restart. ``by_service`` is by ID in lower case. ``replaced`` has a digest of each set of tags that a service had
+    before a newer registration, the oldest first."""
+
+    by_service: dict[str, Delivery] = {}
+    replaced: list[int] = []
+
+
+class TagOverrides:
+    """Follows the services of ``state``."""
+
+    def __init__(self, state: LocalState) -> None:
+        self._state = state
+        self._known = Deliveries()
+        self._has_changed = False
+
+    def restore(self, stored: Deliveries | None) -> None:
+        """Takes what the last run has stored. None: that was an older version, which let the catalog's tags win after each start."""
+        if stored is not None:
+            self._known = stored
+            return
+        self._has_changed = True
+        for service in self._state.services().values():
+            self.delivered(service, 0)
+
+    def take_changed(self) -> Deliveries | None:
+        """Returns what to store, or None if it has not changed since the last call."""
+        has_changed, self._has_changed = self._has_changed, False
+        return self._known if has_changed else None
+
+    def follow(self, service_id: str, here: Service | None) -> None:
+        """Takes the present service with this ID in lower case. New tags, or a removal, end the delivery."""
+        delivery = self._known.by_service.get(service_id)
+        if delivery is None or (here and here.enable_tag_override and self._state.registered_tags(here.id) == delivery.registered):
+            return
+        del self._known.by_service[service_id]
+        ended = dict.fromkeys(_digest(service_id, tags) for tags in (delivery.registered, delivery.shown))
+        self._known.replaced = [*(each for each in self._known.replaced if each not in ended), *ended][-MAX_REPLACED:]
+        self._has_changed = True
+
+    def delivered(self, service: Service, index: int) -> None:
+        """Records that the catalog has the tags of ``service`` at ``index``. Ignores a service that was changed meanwhile."""
+        if not service.enable_tag_override or self._state.service(service.id) is not service:
+            return
+        delivery = Delivery(self._state.registered_tags(service.id), service.tags, index)
+        if self._known.by_service.get(service.id.lower()) != delivery:
+            self._known.by_service[service.id.lower()] = delivery
+            if (digest := _digest(service.id, service.tags)) in self._known.replaced:
+                self._known.replaced.remove(digest)
+            self._has_changed = True
+
+    def compare(self, there: Service, member_index: int) -> None:
+        """Adopts the tags of the catalog's entry if they are an override. ``member_index`` is the modify index of the node's
+        ``serfHealth``."""
+        here = self._state.service(there.id)
+        self.follow(there.id.lower(), here)
+        delivery = self._known.by_service.get(there.id.lower())
+        if here is None or delivery is None:
+            return
+        # A restore writes every record anew, also serfHealth, which no override does. In a log that was put back, the index is lower.
+        may_be_restored = member_index > delivery.index or there.modify_index < delivery.index
+        if not (may_be_restored and _digest(there.id, there.tags) in self._known.replaced):
+            self._state.override_tags(there.id, there.tags)
+            self.delivered(self._state.service(there.id) or here, max(there.modify_index, member_index))
+
+
+def _digest(service_id: str, tags: tuple[str, ...]) -> int:
+    return zlib.crc32(SEPARATOR.join((service_id.lower(), *tags)).encode(errors="replace"))
