@@ -16,7 +16,7 @@ from rostra.v1 import acl_pb2 as rostra_dot_v1_dot_acl__pb2
 from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1frostra/v1/acl_replication.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x16rostra/v1/common.proto\"a\n\x16WatchAclRecordsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x0e\n\x06tokens\x18\x02 \x01(\x08\x12\r\n\x05level\x18\x03 \x01(\r\"\x8c\x01\n\x17WatchAclRecordsResponse\x12%\n\x07records\x18\x01 \x03(\x0b\x32\x14.rostra.v1.AclRecord\x12)\n\x07removed\x18\x02 \x03(\x0b\x32\x18.rostra.v1.AclRecordName\x12\x10\n\x08\x63omplete\x18\x03 \x01(\x08\x12\r\n\x05index\x18\x04 \x01(\x04\"=\n\rAclRecordName\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"D\n\x18GetAclReplicationRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"\x9b\x01\n\x19GetAclReplicationResponse\x12\x0f\n\x07primary\x18\x01 \x01(\t\x12\x0f\n\x07running\x18\x02 \x01(\x08\x12\x0e\n\x06tokens\x18\x03 \x01(\x08\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x17\n\x0flast_success_ns\x18\x05 \x01(\x03\x12\x15\n\rlast_error_ns\x18\x06 \x01(\x03\x12\r\n\x05\x65rror\x18\x07 \x01(\t2\xd3\x01\n\x15\x41\x63lReplicationService\x12Z\n\x0fWatchAclRecords\x12!.rostra.v1.WatchAclRecordsRequest\x1a\".rostra.v1.WatchAclRecordsResponse0\x01\x12^\n\x11GetAclReplication\x12#.rostra.v1.GetAclReplicationRequest\x1a$.rostra.v1.GetAclReplicationResponseB6\n\trostra.v1B\x13\x41\x63lReplicationProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1frostra/v1/acl_replication.proto\x12\trostra.v1\x1a\x13rostra/v1/acl.proto\x1a\x16rostra/v1/common.proto\"a\n\x16WatchAclRecordsRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12\x0e\n\x06tokens\x18\x02 \x01(\x08\x12\r\n\x05level\x18\x03 \x01(\r\"\x8c\x01\n\x17WatchAclRecordsResponse\x12%\n\x07records\x18\x01 \x03(\x0b\x32\x14.rostra.v1.AclRecord\x12)\n\x07removed\x18\x02 \x03(\x0b\x32\x18.rostra.v1.AclRecordName\x12\x10\n\x08\x63omplete\x18\x03 \x01(\x08\x12\r\n\x05index\x18\x04 \x01(\x04\"=\n\rAclRecordName\x12 \n\x04kind\x18\x01 \x01(\x0e\x32\x12.rostra.v1.AclKind\x12\n\n\x02id\x18\x02 \x01(\t\"D\n\x18GetAclReplicationRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\"\xb3\x01\n\x19GetAclReplicationResponse\x12\x0f\n\x07primary\x18\x01 \x01(\t\x12\x0f\n\x07running\x18\x02 \x01(\x08\x12\x0e\n\x06tokens\x18\x03 \x01(\x08\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x17\n\x0flast_success_ns\x18\x05 \x01(\x03\x12\x15\n\rlast_error_ns\x18\x06 \x01(\x03\x12\r\n\x05\x65rror\x18\x07 \x01(\t\x12\x16\n\x0esuccess_age_ms\x18\x08 \x01(\x04\x32\xd3\x01\n\x15\x41\x63lReplicationService\x12Z\n\x0fWatchAclRecords\x12!.rostra.v1.WatchAclRecordsRequest\x1a\".rostra.v1.WatchAclRecordsResponse0\x01\x12^\n\x11GetAclReplication\x12#.rostra.v1.GetAclReplicationRequest\x1a$.rostra.v1.GetAclReplicationResponseB6\n\trostra.v1B\x13\x41\x63lReplicationProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -33,7 +33,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETACLREPLICATIONREQUEST']._serialized_start=396
   _globals['_GETACLREPLICATIONREQUEST']._serialized_end=464
   _globals['_GETACLREPLICATIONRESPONSE']._serialized_start=467
-  _globals['_GETACLREPLICATIONRESPONSE']._serialized_end=622
-  _globals['_ACLREPLICATIONSERVICE']._serialized_start=625
-  _globals['_ACLREPLICATIONSERVICE']._serialized_end=836
+  _globals['_GETACLREPLICATIONRESPONSE']._serialized_end=646
+  _globals['_ACLREPLICATIONSERVICE']._serialized_start=649
+  _globals['_ACLREPLICATIONSERVICE']._serialized_end=860
 # @@protoc_insertion_point(module_scope)

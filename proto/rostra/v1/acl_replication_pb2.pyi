@@ -63,7 +63,9 @@ class WatchAclRecordsResponse(_message.Message):
     COMPLETE_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     complete: _builtins.bool
-    """With this message, the receiver has all records as they are at "index". Sent at least every 10 seconds."""
+    """With this message, the receiver has all records as they are at "index". Sent at least every 10 seconds. Since 0.5, the leader
+    confirms the state of the sender before each one; if it does not, the stream ends with UNAVAILABLE.
+    """
     index: _builtins.int
     """Log index of the last change of any record of access control."""
     @_builtins.property
@@ -153,6 +155,7 @@ class GetAclReplicationResponse(_message.Message):
     LAST_SUCCESS_NS_FIELD_NUMBER: _builtins.int
     LAST_ERROR_NS_FIELD_NUMBER: _builtins.int
     ERROR_FIELD_NUMBER: _builtins.int
+    SUCCESS_AGE_MS_FIELD_NUMBER: _builtins.int
     primary: _builtins.str
     """The primary datacenter. Empty: this is the primary one, or the only one."""
     running: _builtins.bool
@@ -167,6 +170,8 @@ class GetAclReplicationResponse(_message.Message):
     """When copying last failed."""
     error: _builtins.str
     """Why it failed. Empty since the last success."""
+    success_age_ms: _builtins.int
+    """Milliseconds since the last success, by a monotonic clock. 0: there was none, or the server is older than 0.5."""
     def __init__(
         self,
         *,
@@ -177,10 +182,11 @@ class GetAclReplicationResponse(_message.Message):
         last_success_ns: _builtins.int = ...,
         last_error_ns: _builtins.int = ...,
         error: _builtins.str = ...,
+        success_age_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "last_error_ns", b"last_error_ns", "last_success_ns", b"last_success_ns", "primary", b"primary", "running", b"running", "tokens", b"tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "index", b"index", "last_error_ns", b"last_error_ns", "last_success_ns", b"last_success_ns", "primary", b"primary", "running", b"running", "success_age_ms", b"success_age_ms", "tokens", b"tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -19,6 +19,7 @@ from rostra.catalog.backup.first_restore import FirstBackup
 from rostra.catalog.role import CatalogRole, CatalogSettings
 from rostra.catalog.serving.access_control import AccessSettings
 from rostra.catalog.serving.audit_file import AuditSettings
+from rostra.catalog.serving.datacenters import nowhere
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, Link, SetAccess, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.identity import Identity
@@ -59,6 +60,7 @@ class World:
     ) -> None:
         self.admission = admission
         self.first_backup: FirstBackup | None = None
+        self.connect_elsewhere = nowhere
         self.access_settings = access
         self.audit_settings = audit
         self.consensus = FakeConsensus()
@@ -85,7 +87,7 @@ class World:
         if self.admission is not None:
             settings = replace(settings, secrets=SecretsSettings(with_new_authority, 3600.0))
         settings = replace(settings, first_backup=self.first_backup)
-        self.role = CatalogRole(identity, consensus, gossip, settings, rng=random.Random(1))
+        self.role = CatalogRole(identity, consensus, gossip, settings, self.connect_elsewhere, random.Random(1))
         if isinstance(channel, InProcessChannel):
             self.role.reads._consensus.read_index_at_once = self.consensus.read_index_at_once
         self.role.add_servicers(self.handlers)

@@ -7,5 +7,6 @@
 ``leader``                begins access control, and removes expired tokens; ``expired_tokens`` says when, pure
 ``primary``               forwards writes to the primary datacenter
 ``replica``               copies policies, roles and tokens from the primary datacenter; ``copies`` compares them, pure
+``copy_age``              how old the copies are, and whether that is a trouble; pure
 ``replication_servicer``  AclReplicationService: what other datacenters copy, and how the copies here are
 """

@@ -2,15 +2,18 @@
 (https://developer.hashicorp.com/consul/docs/security/acl/acl-federated-datacenters).
 
 Nothing is removed before all records of the primary datacenter have arrived. While it cannot be reached, the copies stay as they are.
+``copy_age`` decides when that is a trouble.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import time
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
+from functools import cached_property
 from typing import Any, Final
 
 from grpc import aio
@@ -18,13 +21,17 @@ from msgspec.structs import replace
 
 from rostra.catalog import metrics
 from rostra.catalog.acl.copies import COPIED, for_level_2, missing, to_remove, to_write
+from rostra.catalog.acl.copy_age import CopyAge
 from rostra.catalog.serving.access_control import ReplicaSettings
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import access_key, kind_of
 from rostra.common.model.access import AccessCommand, AccessKind, Replication
 from rostra.common.model.consistency import Consistency
-from rostra.common.role_clients.access_replication import AccessChanges, changes_from_proto
+from rostra.common.role_clients.access_replication import AccessChanges, AccessReplicationClient, changes_from_proto
+from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.until_first_ends import run_until_first_ends
+from rostra.common.telemetry import troubles
 from rostra.errors import RostraError, Unavailable, Unsupported
 from rostra.v1 import acl_replication_pb2, common_pb2
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
@@ -32,46 +39,103 @@ from rostra.version import COMMAND_LEVEL
 
 log = logging.getLogger("rostra.catalog")
 
+TROUBLE: Final = "copies_stale"
 TRY_AGAIN_S: Final = 2.0
 SILENCE_S: Final = 30.0
-"""The primary datacenter sends something every 10 seconds."""
+"""The primary datacenter sends something at least every 10 seconds."""
+LOOK_S: Final = 2.0
+"""Interval at which a server judges the age of the copies. A follower asks its leader for it."""
 
 
 class AccessReplica:
-    """``status`` tells how the copies are, on the server that leads."""
+    """Makes the copies while this server leads. Every server reports a trouble while they are stale, so that it outlasts a leader."""
 
     def __init__(self, parts: CatalogParts, settings: ReplicaSettings, clock_ns: Callable[[], int] = time.time_ns) -> None:
-        self.status = Replication(primary=settings.primary, has_tokens=settings.copies_tokens)
+        self._status = Replication(primary=settings.primary, has_tokens=settings.copies_tokens)
         self._datacenters = parts.datacenters
         self._driver = parts.driver
         self._reads = parts.reads
         self._writes = parts.writes
         self._leadership = parts.leadership
+        self._leader = parts.leader
         self._settings = settings
         self._clock_ns = clock_ns
 
+    @cached_property
+    def _age(self) -> CopyAge:
+        return CopyAge(_now())
+
+    @property
+    def status(self) -> Replication:
+        """How the copies are. A new leader begins with what the last one told it."""
+        age_s = self._age.age_s(_now())
+        return replace(self._status, success_age_ms=0 if age_s is None else milliseconds(age_s))
+
     async def run(self) -> None:
         """Runs until cancelled."""
+        try:
+            await run_until_first_ends(catalog_copying=self._copy_while_leading(), catalog_age_of_copies=self._watch_age())
+        finally:
+            troubles.clear(TROUBLE, source=self)
+
+    async def _watch_age(self) -> None:
+        while True:
+            if not self._leader.is_here:
+                with contextlib.suppress(RostraError):  # without an answer, the last proof grows old
+                    self._learn(await AccessReplicationClient(await self._leader.get()).status(LOOK_S))
+            self._judge()
+            await asyncio.sleep(LOOK_S)
+
+    def _learn(self, told: Replication) -> None:
+        """Takes the status of the leader."""
+        if self._leader.is_here:  # since the question was sent
+            return
+        if told.last_success_ns:
+            age_s = told.success_age_ms / 1000 or (self._clock_ns() - told.last_success_ns) / 1e9  # 0.4 tells only the date
+            self._age.proven(_now() - max(0.0, age_s))
+            self._status = replace(self._status, index=told.index, last_success_ns=told.last_success_ns)
+        if told.error:
+            self._age.failed(_now())
+        self._status = replace(self._status, last_error_ns=told.last_error_ns, error=told.error)
+
+    def _judge(self) -> None:
+        if self._age.is_stale(_now()):
+            troubles.report(TROUBLE, _details(self._status), source=self)
+        else:
+            troubles.clear(TROUBLE, source=self)
+
+    async def _copy_while_leading(self) -> None:
         changed = asyncio.Event()
         forget = self._leadership.listen(changed.set)
         try:
             while True:
                 changed.clear()
                 current = self._leadership.current
-                self.status = replace(self.status, is_running=current.is_leader)
+                self._status = replace(self._status, is_running=current.is_leader)
+                metrics.ACCESS_COPIED.set(self._status.last_success_ns / 1e9 if current.is_leader else 0)
                 if not current.is_leader:
-                    metrics.ACCESS_COPIED.set(0)
                     await changed.wait()
                     continue
                 try:
                     await self._copy(current.term)
                 except RostraError as error:
-                    if str(error) != self.status.error:
-                        log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
-                    self.status = replace(self.status, last_error_ns=self._clock_ns(), error=str(error))
+                    self._failed(error)
                     await asyncio.sleep(TRY_AGAIN_S)
         finally:
             forget()
+
+    def _failed(self, error: RostraError) -> None:
+        if str(error) != self._status.error:
+            log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
+        self._status = replace(self._status, last_error_ns=self._clock_ns(), error=str(error))
+        self._age.failed(_now())
+        self._judge()
+
+    def _proven(self, index: int) -> None:
+        self._status = replace(self._status, index=index, last_success_ns=self._clock_ns(), error="")
+        metrics.ACCESS_COPIED.set(self._status.last_success_ns / 1e9)
+        self._age.proven(_now())
+        self._judge()
 
     async def _copy(self, term: int) -> None:
         """Copies until this server no longer leads in this term, or a backup is restored here. Raises the error that prevents it."""
@@ -98,8 +162,7 @@ class AccessReplica:
                     removed, keys = missing(store.access, keys, tokens=settings.copies_tokens), None
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
-                self.status = replace(self.status, index=changes.index, last_success_ns=self._clock_ns(), error="")
-                metrics.ACCESS_COPIED.set(self.status.last_success_ns / 1e9)
+                self._proven(changes.index)
 
     async def _next(self, answers: AsyncGenerator[Any, None]) -> AccessChanges:
         try:
@@ -121,3 +184,16 @@ class AccessReplica:
 
 def _watch(channel: aio.Channel) -> Any:
     return AclReplicationServiceStub(channel).WatchAclRecords
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _details(status: Replication) -> str:
+    if status.last_success_ns:
+        when = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(status.last_success_ns // 10**9))
+        text = f"The datacenter {status.primary} last confirmed them at {when}."
+    else:
+        text = f"The datacenter {status.primary} has not confirmed them since this server started."
+    return f"{text} The last error: {status.error}." if status.error else text

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
@@ -25,7 +26,9 @@ from rostra.common.rpc.pages import PAGE_BYTES
 from rostra.common.rpc.time_slices import in_slices
 from rostra.v1 import acl_pb2, acl_replication_pb2, acl_replication_pb2_grpc
 
-HEARTBEAT_S: Final = 10.0
+HEARTBEAT_S: Final = 5.0
+CONFIRM_S: Final = 3.0
+"""How long an open stream waits for the leader. Then it ends, and the other datacenter may find a better server."""
 PAUSE_S: Final = 0.02
 SHARE: Final = 5
 """After a round, there is a pause of this many times its duration, because a round looks at all tokens."""
@@ -48,22 +51,24 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
         await self._reads.wait(Consistency.DEFAULT, timeout_s(request.header))  # a server that lags would undo changes
         sent: Sent = {kind: {} for kind in COPIED if request.tokens or kind is not AccessKind.TOKEN}
         index, clock = -1, asyncio.get_running_loop().time
-        while True:
-            began = clock()
-            caller = await self._access.caller()
-            caller.require(Resource.ACL, Level.WRITE if request.tokens else Level.READ)
-            if index != self._index:
-                index = self._index
-                async for message in self._changes(sent, request.level):
-                    yield message
-            yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
-            await asyncio.sleep(max(PAUSE_S, SHARE * (clock() - began)))
-            try:
-                async with asyncio.timeout(HEARTBEAT_S):
-                    while index == self._index:
-                        await self._driver.publications.changed((ACCESS_TOPIC,))
-            except TimeoutError:
-                pass
+        changed = asyncio.Event()
+        async with self._reads.waking(changed):
+            await changed.wait()  # from now on, no change is missed
+            while True:
+                changed.clear()
+                began = clock()
+                caller = await self._access.caller()
+                caller.require(Resource.ACL, Level.WRITE if request.tokens else Level.READ)
+                if index != self._index:
+                    index = self._index
+                    async for message in self._changes(sent, request.level):
+                        yield message
+                yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
+                await asyncio.sleep(max(PAUSE_S, SHARE * (clock() - began)))
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(HEARTBEAT_S):
+                        await changed.wait()
+                await self._reads.wait(Consistency.DEFAULT, CONFIRM_S)  # "complete" claims that this server misses no change
 
     @in_any_datacenter(acl_replication_pb2_grpc.AclReplicationServiceStub)
     async def GetAclReplication(
@@ -124,4 +129,5 @@ def _status_to_proto(status: Replication) -> acl_replication_pb2.GetAclReplicati
         last_success_ns=status.last_success_ns,
         last_error_ns=status.last_error_ns,
         error=status.error,
+        success_age_ms=status.success_age_ms,
     )

@@ -194,7 +194,7 @@ record that was made here."""
 
 class Replication(Struct, frozen=True):
     """How the copies of a secondary datacenter are. ``primary`` is empty in the primary or only datacenter. Everything is copied up to its
-    log index ``index``. Times are in nanoseconds since 1970, 0 for never."""
+    log index ``index``. Times are in nanoseconds since 1970, 0 for never. ``success_age_ms`` is 0 if unknown."""
 
     primary: str = ""
     is_running: bool = False
@@ -203,6 +203,7 @@ class Replication(Struct, frozen=True):
     last_success_ns: int = 0
     last_error_ns: int = 0
     error: str = ""
+    success_age_ms: int = 0
 
 
 class Bootstrap(Struct, frozen=True):

@@ -96,6 +96,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The server does not store or apply the entries of the log.",
         "Check its disk and its catalog process. The log says which of them hangs.",
     ),
+    "copies_stale": Kind(
+        "progress",
+        True,
+        "The copies of tokens and policies from the primary datacenter are not fresh, so a deleted token may still work here.",
+        "Check the replication token, the link to the primary datacenter, and its leader. GET /v1/acl/replication has the last error.",
+    ),
     "source_silent": Kind(
         "sources",
         False,

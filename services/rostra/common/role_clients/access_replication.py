@@ -39,6 +39,7 @@ class AccessReplicationClient(ServerClient):
             last_success_ns=answer.last_success_ns,
             last_error_ns=answer.last_error_ns,
             error=answer.error,
+            success_age_ms=answer.success_age_ms,
         )
 
 

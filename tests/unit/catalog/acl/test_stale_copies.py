@@ -1,0 +1,125 @@
+"""A secondary datacenter knows how old its copies of tokens are, and says so when they are stale."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from grpc import aio
+
+from rostra.catalog.acl.copy_age import FIRST_PROOF_S, FRESH_S, CopyAge
+from rostra.catalog.acl.replica import LOOK_S, TROUBLE
+from rostra.common.model.access import Replication
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.status import error_from_rpc
+from rostra.common.telemetry import troubles
+from rostra.errors import NoLeader
+from rostra.v1.acl_replication_pb2 import WatchAclRecordsRequest
+from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
+from tests.support.virtual_time import in_virtual_time
+
+from ..conftest import stop
+from ..two_datacenters import COPYING, OTHER, two_datacenters
+
+CAUSES = {
+    "the replication token is deleted": lambda both: both.delete(COPYING),
+    "the link is cut": lambda both: [server.hang() for server in both.east],
+    "the primary datacenter has no leader": lambda both: [server.lose_leader() for server in both.east],
+    "its log hangs": lambda both: [server.lose_log() for server in both.east],
+    "the log here takes no writes": lambda both: (both.west[0].lose_log(), both.delete(OTHER)),
+}
+
+
+def trouble_of(server):
+    return troubles._present.get((TROUBLE, server.role.replica))
+
+
+async def never(condition, seconds) -> None:
+    for _ in range(round(seconds * 4)):
+        assert not condition()
+        await asyncio.sleep(0.25)
+
+
+@in_virtual_time
+async def test_an_idle_datacenter_and_a_new_leader_have_no_trouble() -> None:
+    async with two_datacenters(east=1, west=2) as both:
+        await never(lambda: any(map(trouble_of, both.west)), 2 * FRESH_S)
+        both.west[0].consensus.lead(2)
+        both.west.reverse()
+        both.west[0].consensus.lead(2, here=True)
+        await never(lambda: any(map(trouble_of, both.west)), 2 * FRESH_S)
+
+
+@pytest.mark.parametrize("cause", CAUSES)
+@in_virtual_time
+async def test_every_server_reports_stale_copies_whatever_the_cause(cause) -> None:
+    async with two_datacenters(east=1, west=2) as both:
+        leader = both.west[0]
+        await asyncio.sleep(1.0)
+        CAUSES[cause](both)
+        last = leader.role.replica.status.last_success_ns
+        await asyncio.sleep(FRESH_S + LOOK_S)
+        assert leader.role.replica.status.last_success_ns == last
+        assert all("east last confirmed them at" in trouble_of(server).details for server in both.west)
+
+        both.copying_secret = "root"
+        for server in (*both.east, leader):
+            server.recover()
+        await leader.until(lambda: not any(map(trouble_of, both.west)), 15.0)
+
+
+@in_virtual_time
+async def test_the_trouble_and_the_last_success_outlast_a_leader_and_a_restart() -> None:
+    async with two_datacenters(east=1, west=2) as both:
+        old, new = both.west
+        await asyncio.sleep(LOOK_S + 1.0)
+        both.delete(COPYING)
+        await asyncio.sleep(FRESH_S + LOOK_S)
+        assert "ACL not found" in trouble_of(new).details
+        old.consensus.lead(2)
+        both.west.reverse()
+        new.consensus.lead(2, here=True)
+        await never(lambda: not all(map(trouble_of, both.west)), FRESH_S)
+        assert new.role.replica.status.last_success_ns == old.role.replica.status.last_success_ns != 0
+
+        await stop(new.task)
+        new.handlers.methods = {path: each for path, each in new.handlers.methods.items() if "Gossip" in path or "Consensus" in path}
+        await new.begin()
+        await new.until(lambda: trouble_of(new), 1.0)
+        assert "since this server started" in trouble_of(new).details
+
+
+@pytest.mark.parametrize(("age_s", "is_stale"), [(1, False), (60, True)])
+@in_virtual_time
+async def test_a_leader_of_version_0_4_tells_only_the_date(age_s, is_stale) -> None:
+    async with two_datacenters(east=1, west=2) as both:
+        both.west[0].hang()
+        replica = both.west[1].role.replica
+        await asyncio.sleep(FRESH_S + 2 * LOOK_S)
+        replica._learn(Replication(last_success_ns=replica._clock_ns() - age_s * 10**9))
+        replica._judge()
+        assert bool(trouble_of(both.west[1])) is is_stale
+
+
+def test_a_server_that_has_just_started_waits_for_a_proof_only_briefly_and_not_after_a_failure() -> None:
+    age = CopyAge(100.0)
+    assert (age.is_stale(100.0), age.is_stale(100.0 + FIRST_PROOF_S), age.age_s(100.0)) == (False, True, None)
+    age.failed(101.0)
+    assert age.is_stale(101.0)
+    age.proven(102.0)
+    age.failed(103.0)
+    age.proven(50.0)
+    assert (age.is_stale(101.0 + FRESH_S), age.is_stale(102.0 + FRESH_S)) == (False, True)
+
+
+@pytest.mark.parametrize("fault", ["lose_leader", "lose_log"])
+@in_virtual_time
+async def test_a_server_that_the_leader_does_not_confirm_ends_the_stream_without_a_heartbeat(fault) -> None:
+    async with two_datacenters(east=1) as both:
+        with acting_for("root"):
+            call = AclReplicationServiceStub(both.east[0].channel).WatchAclRecords(WatchAclRecordsRequest(tokens=True))
+            assert [(await call.read()).complete for _ in range(3)] == [False, True, True]
+            getattr(both.east[0], fault)()
+            with pytest.raises(aio.AioRpcError) as ended:
+                await call.read()
+        assert isinstance(error_from_rpc(ended.value), NoLeader)
