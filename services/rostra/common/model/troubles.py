@@ -127,10 +127,15 @@ class Trouble(Struct, frozen=True, order=True):
 
 
 def trouble_tag(troubles: Iterable[Trouble]) -> str:
-    """The value of the tag. If it would be too long, it has only the kinds."""
+    """The value of the tag. If it would be too long, it has only the kinds, as many as fit, the critical ones first."""
     found = sorted({(each.kind, each.about) for each in troubles})
     value = ",".join(f"{kind}:{quote(about, safe='')}" if about else kind for kind, about in found)
-    return value if len(value) <= MAX_TAG_CHARACTERS else ",".join(sorted({kind for kind, _ in found}))
+    if len(value) <= MAX_TAG_CHARACTERS:
+        return value
+    kinds = sorted({kind for kind, _ in found}, key=lambda kind: (not (kind in KINDS and KINDS[kind].is_critical), kind))
+    while len(",".join(kinds)) > MAX_TAG_CHARACTERS:
+        kinds.pop()
+    return ",".join(kinds)
 
 
 def troubles_in(tags: Mapping[str, str]) -> list[Trouble]:
