@@ -336,6 +336,7 @@ class CatalogRole:
                 tasks.create_task(self._keep_time(), name="catalog: time of the log")
                 tasks.create_task(self._say_alive(), name="catalog: still here")
                 tasks.create_task(self._parts.datacenters.follow(self.stream_servicer.tell_datacenters), name="catalog: datacenters")
+                tasks.create_task(self._parts.datacenters.run(), name="catalog: links to other datacenters")
                 tasks.create_task(self.session_renewals.run(), name="catalog: renewals of sessions")
                 if self._first_restore is not None:
                     tasks.create_task(self._first_restore.run(), name="catalog: first restore")

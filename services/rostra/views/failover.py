@@ -33,15 +33,30 @@ class Reason(enum.IntEnum):
     ENDED, CHOICE, LATE, BEHIND, SILENT = range(5)
 
 
-class Demand(Struct, frozen=True):
-    """What the hub needs. ``waits``: something waits for a server. ``asked_at``: since when a barrier is pending, during which the server
-    reports often. ``oldest_at``: since when the oldest barrier or write waits. ``may_choose``: a move would cost little."""
+class State(enum.Enum):
+    """What the hub does about its server."""
+
+    SEARCHING = enum.auto()
+    """It has no server, and makes attempts."""
+    STAYING = enum.auto()
+    """It has a server, and no doubt. The only attempt may be a move by choice."""
+    DOUBTING = enum.auto()
+    """It keeps a server that is silent, behind or late, and makes attempts."""
+
+
+class Demand(Struct, frozen=True, kw_only=True):
+    """What the hub needs."""
 
     is_idle: bool = False
+    """No request has used the hub for a while."""
     waits: bool = False
+    """Something waits for a server."""
     asked_at: float = math.inf
+    """Since when a barrier is pending, during which the server reports often."""
     oldest_at: float = math.inf
+    """Since when the oldest barrier or write waits."""
     may_choose: bool = True
+    """A move would cost little."""
 
     @property
     def is_urgent(self) -> bool:
@@ -50,39 +65,84 @@ class Demand(Struct, frozen=True):
 
 
 class Attempt(Struct):
-    """``applied_index`` is None until the server has reported."""
+    """A stream to another server, which is not used yet."""
 
     began_at: float
     is_fresh: bool = False
+    """Its first report showed a leader, a recent contact, and no hindrance."""
     applied_index: int | None = None
+    """The index in that report; None until it has come."""
 
 
 class Failover:
-    """``server`` is empty if there is none. ``reason`` is why the hub left, or is about to leave, its last server. ``is_lost``: ``server``
-    owes a report for the longest timeout, so requests cannot count on it. ``is_exhausted``: all others were tried, and none was fresh.
-    ``has_choice``: another server answered in the last round."""
+    """The choice of a server. Other code may read the public attributes; only the methods change them."""
 
     def __init__(self, limits: HubLimits, rng: random.Random) -> None:
+        self.state = State.SEARCHING
+        """The result of the last step, move or failure."""
         self.server = ""
+        """The address of the server in use. Empty exactly while the state is ``SEARCHING``."""
         self.attempts: dict[str, Attempt] = {}
+        """The open attempts, by address."""
         self.reason = Reason.ENDED
-        self.is_lost = self.is_exhausted = self.has_choice = False
+        """Why the hub left, or is about to leave, its last server."""
+        self.is_lost = False
+        """``server`` owes a report for the longest timeout, so requests cannot count on it. It is still kept."""
+        self.is_exhausted = False
+        """All other servers were tried, and none was fresh."""
+        self.has_choice = False
+        """Another server answered in the last round."""
         self.heard_at = 0.0
-        self.moved_at = self._active_at = self._doubted_at = self._well_at = self._pause_until = self._round_ended_at = -math.inf
-        self._limits, self._lot = limits, rng.random()
-        self._retry, self._backoff, self._longest_s = BackOff(rng), 1, MAX_BACKOFF * limits.timeout_s
-        self._preference, self._chosen = Preference(limits, rng), ""
-        self._report, self._behind_at = Contact(), math.inf
+        """When ``server`` last sent anything, plus the time in which this process did not run."""
+        self.moved_at = -math.inf
+        """When the hub began to use ``server``."""
+
+        self._limits = limits
+        """The timeouts."""
+        self._longest_s = MAX_BACKOFF * limits.timeout_s
+        """The timeout for silence after all doublings."""
+        self._lot = rng.random()
+        """This hub's share of the random time that idle hubs wait; from 0 to 1."""
+        self._backoff = 1
+        """The present factor of the timeouts; from 1 to ``MAX_BACKOFF``."""
+        self._retry = BackOff(rng)
+        """The pauses after broken streams."""
+        self._preference = Preference(limits, rng)
+        """The server that the hub likes best."""
+        self._chosen = ""
+        """The target of a move by choice; empty if none is due."""
+
+        self._report = Contact()
+        """The last report of ``server``."""
+        self._behind_at: float | None = None
+        """When ``server`` comes into doubt, because its reports show a fault. None while they show none."""
+        self._active_at = -math.inf
+        """When the hub last ceased to be idle. A report was due then."""
+        self._doubted_at = -math.inf
+        """The last step in which the hub was searching or doubting. Pauses and timeouts become short again some time after it."""
+        self._pause_until = -math.inf
+        """No attempt begins before this time, because a stream has broken."""
+        self._round_ended_at = -math.inf
+        """When a round last found servers, but no fresh one. The next round waits for a timeout after it."""
         self._tried: set[str] = set()
+        """The servers that have failed, or were left, in this round."""
         self._used_at: dict[str, float] = {}
+        """When each server was last tried or left. The one with the oldest time is tried first."""
+
+    def heard(self, now: float) -> None:
+        """Takes note of any message of ``server``."""
+        self.heard_at = now
 
     def reported(self, report: Contact, now: float) -> bool:
-        """Takes a report of ``server``. Returns whether it is news for ``step``. For any other message, only set ``heard_at``."""
+        """Takes a report of ``server``. Returns whether it is news for ``step``."""
         before = (self._behind_at, self._report.leader_address)
         self._report = report
         grace_s = max(0.0, self._limits.election_s - report.last_contact_ms / 1000)
         grace_s = grace_s if report.known_leader else min(grace_s, 2 * self._limits.timeout_s)
-        self._behind_at = math.inf if report.is_sound else min(self._behind_at, now + grace_s)
+        if report.is_sound:
+            self._behind_at = None
+        elif self._behind_at is None or now + grace_s < self._behind_at:
+            self._behind_at = now + grace_s
         return before != (self._behind_at, report.leader_address)
 
     def answered(self, address: str, report: Contact) -> None:
@@ -96,7 +156,10 @@ class Failover:
         self._drop(address, now)
         self._pause_until = now + self._retry.next_delay_s()
         if address == self.server:
-            self.server, self.reason, self.is_lost, self._round_ended_at = "", Reason.ENDED, False, -math.inf
+            self.state, self.server = State.SEARCHING, ""
+            self.reason = Reason.ENDED
+            self.is_lost = False
+            self._round_ended_at = -math.inf
 
     def woke(self, now: float) -> None:
         """Takes note that the hub is no longer idle. It asks for a report, which is therefore due now."""
@@ -110,15 +173,19 @@ class Failover:
         """``addresses`` are the known servers. Returns the time of the next step, unless something happens before."""
         lost_at = self._report_due(demand) + self._longest_s if self.server else math.inf
         self.is_lost = now >= lost_at
-        self._give_up(now, addresses)
+        # Only gossip or the connection ends an attempt: a timer would throw away what a busy server has done for it.
+        for address in self.attempts.keys() - addresses:
+            self._drop(address, now)
         next_at, reason = self._doubt(now, demand) if self.server else (now, self.reason)
         if now < next_at:
             self._stay(now, addresses, population, demand)
         else:
+            self.state = State.DOUBTING if self.server else State.SEARCHING
             self.reason, self._doubted_at = reason, now
             next_at = self._race(now, addresses, demand)
         if all(address == self.server for address in addresses):
-            self.is_exhausted, self.has_choice = True, False
+            self.is_exhausted = True
+            self.has_choice = False
         return min(next_at, lost_at) if now < lost_at else next_at
 
     def _timeout_s(self, demand: Demand) -> float:
@@ -142,17 +209,10 @@ class Failover:
         """When the server is in doubt, unless it recovers before, and why. A server that was behind or late first may be silent by now."""
         silent_at = min(self._report_due(demand), math.inf if demand.is_idle else max(self.heard_at, demand.asked_at))
         silent_at += self._timeout_s(demand) * self._backoff + self._spread_s(demand)
-        behind_at, late_at = self._behind_at + self._spread_s(demand), max(demand.oldest_at, self.moved_at) + self._limits.election_s
+        behind_at = math.inf if self._behind_at is None else self._behind_at + self._spread_s(demand)
+        late_at = max(demand.oldest_at, self.moved_at) + self._limits.election_s
         first = min((silent_at, Reason.SILENT), (behind_at, Reason.BEHIND), (late_at, Reason.LATE))
         return (silent_at, Reason.SILENT) if silent_at <= now else first
-
-    def _give_up(self, now: float, addresses: Sequence[str]) -> None:
-        """Only gossip or the connection ends a stream: a timer would throw away what a busy server has done for it."""
-        for address, attempt in tuple(self.attempts.items()):
-            if address not in addresses or (self._limits.gives_up and now > attempt.began_at + self._longest_s * self._backoff):
-                self._drop(address, now)
-        if self.is_lost and self._limits.gives_up:
-            self.failed(self.server, now)
 
     def _drop(self, address: str, now: float) -> None:
         self.attempts.pop(address, None)
@@ -162,16 +222,17 @@ class Failover:
 
     def _stay(self, now: float, addresses: Sequence[str], population: int, demand: Demand) -> None:
         """Nothing is in doubt. Only a move by choice may be attempted."""
-        if self.attempts and self._doubted_at > self._well_at:  # the server was slow, not dead
+        if self.attempts and self.state is State.DOUBTING:  # the server was slow, not dead
             self.attempts = {}
             self._back_off()
-        self._well_at = now
-        if self._behind_at < math.inf:
+        self.state = State.STAYING
+        if self._behind_at is not None:
             return
         if now > self._doubted_at + REPORT_S:
             self._retry.reset()
         self._tried.clear()
-        self.is_exhausted, self._round_ended_at = False, -math.inf
+        self.is_exhausted = False
+        self._round_ended_at = -math.inf
         if now > self._doubted_at + MAX_BACKOFF * self._longest_s:
             self._backoff = 1
         if (attempt := self.attempts.get(self._chosen)) is None:
@@ -221,7 +282,8 @@ class Failover:
             self._move(best, now)
         self.attempts = {address: each for address, each in self.attempts.items() if address not in answers}
         self._tried.clear()
-        self.is_exhausted, self.has_choice = True, any(address != self.server for address in answers)
+        self.is_exhausted = True
+        self.has_choice = any(address != self.server for address in answers)
         if answers:
             self._round_ended_at = now
             self._back_off()
@@ -231,7 +293,9 @@ class Failover:
             self._drop(self.server, now)
         is_fresh = self.attempts[address].is_fresh
         self.is_exhausted &= not is_fresh
-        self.server, self.attempts, self.is_lost = address, {}, False
+        self.state, self.server = State.STAYING if is_fresh else State.DOUBTING, address
+        self.attempts = {}
+        self.is_lost = False
         self.heard_at = self.moved_at = now
-        self._behind_at = math.inf if is_fresh else now
+        self._behind_at = None if is_fresh else now
         self._tried.clear()

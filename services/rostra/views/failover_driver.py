@@ -49,7 +49,7 @@ class FailoverDriver:
         self.connection: Connection | None = None
         self.lost_at: float | None = None
         self.reconnects = 0
-        self.is_alarmed = False
+        self._is_alarmed = False
         """Whether the next message of the server may change a decision."""
         self._upstreams = upstreams
         self._watcher = watcher
@@ -67,6 +67,17 @@ class FailoverDriver:
         """Asks for a step, because something has happened."""
         self._due_at = min(self._due_at, asyncio.get_running_loop().time())
         self._due.set()
+
+    def heard(self, now: float) -> None:
+        """Takes note of any message of the server."""
+        self.failover.heard(now)
+        if self._is_alarmed:
+            self.wake()
+
+    def reported(self, report: Contact, now: float) -> None:
+        """Takes a report of the server."""
+        if self.failover.reported(report, now):
+            self.wake()
 
     def step_soon(self) -> None:
         """Most requests are answered before this step, so a stream of them costs only a few steps."""
@@ -120,7 +131,7 @@ class FailoverDriver:
             self._streams[failover.server][1].set()
         if self._served is not None and self._served[0].address == failover.server and failover.is_lost != (self.connection is None):
             self._connect(None if failover.is_lost else self._served, Reason.SILENT)
-        self.is_alarmed = bool(failover.attempts) or failover.is_lost
+        self._is_alarmed = bool(failover.attempts) or failover.is_lost
         # Gossip does not wake this driver, nor does a request that goes on waiting.
         self._is_ticking = demand.is_urgent or not candidates
         return min(next_at, now + (self._tick_s if self._is_ticking else math.inf if demand.is_idle else REPORT_S))

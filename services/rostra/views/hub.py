@@ -120,7 +120,6 @@ class Hub:
         self._hold_s = hold_s
         if down_policy is DownPolicy.DENY:  # rights must end as soon as the server is lost
             limits = replace(limits, idle_after_s=math.inf)
-        limits = replace(limits, gives_up=True) if datacenter else limits
         self._limits = limits
         self._near = near
         self._near_topics = near_topics

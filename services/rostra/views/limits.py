@@ -16,9 +16,6 @@ class HubLimits(Struct, frozen=True):
     election_s: float = 4.0
     """How long a server may wait for the leader. Most elections end sooner, and meanwhile no other server is any better."""
 
-    gives_up: bool = False
-    """Whether a timer ends silent streams. For those that are forwarded to another datacenter: a new one may get another server there."""
-
     idle_after_s: float = 5.0
     """A hub that no request has used for this time is idle."""
 

@@ -194,7 +194,7 @@ class WatchDriver:
         if stream.received < progress.sent:
             self._progress[progress.sent] = progress
             return
-        self._failover.heard_at = self._loop.time()
+        self.driver.heard(self._loop.time())
         if stream.place.index < progress.place.index:
             stream.place = progress.place
             self.subscriptions.history.reached(stream.place)
@@ -264,13 +264,17 @@ class WatchDriver:
             asked_at = self._failover.moved_at if depth else None
         elif deadline is not None:
             oldest_at = min(oldest_at, deadline - self._hold_s)
-        may_choose = len(self.subscriptions) <= self._limits.max_topics
-        return Demand(self.activity.is_idle, waits, math.inf if asked_at is None else asked_at, oldest_at, may_choose)
+        return Demand(
+            is_idle=self.activity.is_idle,
+            waits=waits,
+            asked_at=math.inf if asked_at is None else asked_at,
+            oldest_at=oldest_at,
+            may_choose=len(self.subscriptions) <= self._limits.max_topics,
+        )
 
     def new_stream(self, upstream: Upstream) -> WatchStream:
         client = self._connect(upstream)
-        may_wait = not (client.is_near or self._limits.gives_up)
-        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=may_wait)
+        return client.watch(self.subscriptions.history.place, receipts=True, may_wait=not client.is_near)
 
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         self.check_cluster(upstream, stream.cluster_id)
@@ -387,8 +391,7 @@ class WatchDriver:
         self._contact = replace(contact, caught_up=True) if self._contact.caught_up and not contact.caught_up else contact
         self._reported_at, self.ready = self._loop.time(), True
         self._clock_check.compare(time.time() - contact.clock_ms / 1000 if contact.clock_ms else 0.0, self._reported_at)
-        if self._failover.reported(contact, self._reported_at):
-            self.driver.wake()
+        self.driver.reported(contact, self._reported_at)
         if contact.known_leader:
             self.barriers.leader_seen()
             if self.subscriptions.history.awaited:
@@ -396,9 +399,7 @@ class WatchDriver:
 
     async def _receive(self, stream: WatchStream, upstream: Upstream, event: WatchEvent) -> None:
         while True:
-            self._failover.heard_at = self._loop.time()
-            if self.driver.is_alarmed:
-                self.driver.wake()
+            self.driver.heard(self._loop.time())
             self.subscriptions.history.reached(stream.place)
             if isinstance(event, Contact):
                 self._reported(stream, upstream, event)

@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from rostra.common.model.consistency import Contact
-from rostra.views.failover import Demand, Failover, Reason
+from rostra.views.failover import Demand, Failover, Reason, State
 from rostra.views.limits import HubLimits
 
 FRESH = Contact(known_leader=True, applied_index=10)
@@ -34,7 +34,7 @@ class Agent:
             pass
 
     def hear(self) -> None:
-        self.failover.heard_at = self.now
+        self.failover.heard(self.now)
         self.failover.reported(self.report, self.now)
         self.step()
 
@@ -128,12 +128,13 @@ def test_no_timer_ends_an_attempt_and_only_a_request_hurries_a_second(demand: De
     assert sorted(agent.failover.attempts) == ["a", "c"], "gossip ends it"
 
 
-def test_streams_to_another_datacenter_are_given_up() -> None:
-    agent = Agent("a", gives_up=True)
-    agent.report = None
-    assert agent.next_attempt_s() == pytest.approx(3.0, abs=0.1)
-    first = agent.failover.attempts["a"]
-    assert agent.wait(60.0, lambda: agent.failover.attempts["a"] is not first) == about(2.0)
+def test_the_state_names_what_the_hub_does() -> None:
+    agent = Agent()
+    states = [agent.failover.state]
+    for event in (agent.ask_in_vain, agent.next_attempt_s, lambda: agent.answer(FRESH), agent.lose):
+        event()
+        states.append(agent.failover.state)
+    assert states == [State.STAYING, State.STAYING, State.DOUBTING, State.STAYING, State.SEARCHING]
 
 
 def test_the_only_server_is_kept_through_a_pause_but_not_counted_on() -> None:

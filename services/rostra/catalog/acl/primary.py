@@ -1,5 +1,5 @@
 """In a secondary datacenter, forwards writes of policies, roles and global tokens to the primary one, which the secondary one copies
-(``access_replica``). Records that were made here before are changed here."""
+(``replica``). Records that were made here before are changed here."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing import Any, Final
 from rostra.catalog.acl.copies import COPIED
 from rostra.catalog.core.request_ids import claimed_id
 from rostra.catalog.serving.access_control import ReplicaSettings
-from rostra.catalog.serving.datacenters import Stub, UnaryMethod
+from rostra.catalog.serving.datacenters import CallKind, Stub, UnaryMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.model.access import AccessKind, Policy, Role, Token, change_hash, digest
@@ -46,7 +46,7 @@ class PrimaryWrites:
             return None
         forwarded = as_forwarded(request)
         forwarded.header.datacenter, forwarded.header.secondary = settings.primary, self._datacenters.own
-        answer = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s)
+        answer = await self._datacenters.forward(method, forwarded, settings.primary, timeout_s, CallKind.WRITE)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ARRIVAL_S):
                 while not self._has_arrived(request, answer):

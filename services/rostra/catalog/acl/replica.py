@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import random
 import time
 from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import aclosing
@@ -29,6 +30,7 @@ from rostra.common.model.access import AccessCommand, AccessKind, Replication
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.access_replication import AccessChanges, AccessReplicationClient, changes_from_proto
 from rostra.common.role_clients.streams import milliseconds
+from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.common.telemetry import troubles
@@ -41,6 +43,7 @@ log = logging.getLogger("rostra.catalog")
 
 TROUBLE: Final = "copies_stale"
 TRY_AGAIN_S: Final = 2.0
+"""Pause after a refusal. If only the server is lost, the next one is asked sooner."""
 SILENCE_S: Final = 30.0
 """The primary datacenter sends something at least every 10 seconds."""
 LOOK_S: Final = 2.0
@@ -60,6 +63,7 @@ class AccessReplica:
         self._leader = parts.leader
         self._settings = settings
         self._clock_ns = clock_ns
+        self._back_off = BackOff(random.Random())
 
     @cached_property
     def _age(self) -> CopyAge:
@@ -120,7 +124,7 @@ class AccessReplica:
                     await self._copy(current.term)
                 except RostraError as error:
                     self._failed(error)
-                    await asyncio.sleep(TRY_AGAIN_S)
+                    await asyncio.sleep(self._back_off.next_delay_s() if isinstance(error, Unavailable) else TRY_AGAIN_S)
         finally:
             forget()
 
@@ -135,6 +139,7 @@ class AccessReplica:
         self._status = replace(self._status, index=index, last_success_ns=self._clock_ns(), error="")
         metrics.ACCESS_COPIED.set(self._status.last_success_ns / 1e9)
         self._age.proven(_now())
+        self._back_off.reset()
         self._judge()
 
     async def _copy(self, term: int) -> None:
@@ -162,7 +167,10 @@ class AccessReplica:
                     removed, keys = missing(store.access, keys, tokens=settings.copies_tokens), None
                 await self._write(to_remove(store.access, removed), term)
                 removed = []
-                self._proven(changes.index)
+                if self._datacenters.is_confirmed(settings.primary):  # a server of version 0.4 says "complete" without a leader too
+                    self._proven(changes.index)
+                elif self._age.is_stale(_now()):
+                    self._failed(Unavailable(f"no leader of the datacenter {settings.primary} confirms the copies"))
 
     async def _next(self, answers: AsyncGenerator[Any, None]) -> AccessChanges:
         try:

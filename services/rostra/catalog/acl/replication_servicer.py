@@ -32,6 +32,8 @@ CONFIRM_S: Final = 3.0
 PAUSE_S: Final = 0.02
 SHARE: Final = 5
 """After a round, there is a pause of this many times its duration, because a round looks at all tokens."""
+MAX_PAUSE_S: Final = 1.0
+"""A round also lasts long if the receiver or the network hangs. That must not hold back the next deletion."""
 
 Sent = dict[AccessKind, dict[str, int]]
 """The modify index of each record that a stream has sent, by kind and key. After a restore, each changed record has another one."""
@@ -64,7 +66,7 @@ class AclReplicationServicer(Servicer, acl_replication_pb2_grpc.AclReplicationSe
                     async for message in self._changes(sent, request.level):
                         yield message
                 yield acl_replication_pb2.WatchAclRecordsResponse(complete=True, index=index)
-                await asyncio.sleep(max(PAUSE_S, SHARE * (clock() - began)))
+                await asyncio.sleep(min(max(PAUSE_S, SHARE * (clock() - began)), MAX_PAUSE_S))
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(HEARTBEAT_S):
                         await changed.wait()

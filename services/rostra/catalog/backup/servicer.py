@@ -14,7 +14,7 @@ from msgspec.structs import asdict
 from rostra.catalog.backup.sealing import sealing
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
-from rostra.catalog.serving.datacenters import stream_in_any_datacenter
+from rostra.catalog.serving.datacenters import CallKind, stream_in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
@@ -80,7 +80,7 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             raise BadRequest("the first message of a restore is its header", field="header")
         datacenter = first.header.datacenter
         if self.datacenters.is_remote(datacenter):
-            answers = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator)
+            answers = self.datacenters.forward_stream(_restore_snapshot, datacenter, first, request_iterator, CallKind.BACKUP)
             async with aclosing(answers):
                 async for answer in answers:
                     yield answer

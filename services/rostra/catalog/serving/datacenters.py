@@ -1,4 +1,5 @@
 """Forwards requests for other datacenters to one of their servers. The WAN pool shows which datacenters and servers there are.
+``datacenter_link`` chooses the server.
 
 https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 """
@@ -6,14 +7,16 @@ https://developer.hashicorp.com/consul/api-docs/catalog#list-datacenters
 from __future__ import annotations
 
 import asyncio
+import enum
 import math
 import random
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, Final, Protocol
+from typing import Any, Final, Protocol, TypeVar
 
 from grpc import aio
 
+from rostra.catalog.serving.datacenter_link import DatacenterLink
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberChange, MemberStatus
@@ -22,9 +25,13 @@ from rostra.common.model.servers import Datacenter, is_server, server_address
 from rostra.common.role_clients.gossip import WAN, MemberEvent, Members
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.first_answer import first_answer
+from rostra.common.rpc.rated_methods import OPERATIONS
+from rostra.common.rpc.rates import Operation
 from rostra.common.rpc.status import error_from_rpc, readable
 from rostra.common.rpc.stream_tasks import StreamTasks, write_all
-from rostra.errors import BadRequest, NoPath, RostraError
+from rostra.errors import BadRequest, NoLeader, NoPath, RostraError, Unavailable, UnknownOutcome
+from rostra.views.connection import Connection
+from rostra.views.failover import Reason
 
 SERVERS_ASKED: Final = 3
 """Most servers of a datacenter that are asked the same."""
@@ -38,6 +45,19 @@ Stub = Callable[[aio.Channel], Any]
 """A generated stub class."""
 RemoteMethod = Callable[[aio.Channel], Callable[..., Any]]
 """Returns the method of a stub on this channel: ``lambda channel: SnapshotServiceStub(channel).SaveSnapshot``."""
+
+T = TypeVar("T")
+
+
+class CallKind(enum.Enum):
+    """What becomes of a forwarded call when the link leaves its server."""
+
+    REPEATABLE = enum.auto()
+    """It ends with ``Unavailable``, and its caller asks again."""
+    WRITE = enum.auto()
+    """It ends with ``UnknownOutcome``. Only a caller with a request ID asks again."""
+    BACKUP = enum.auto()
+    """It stays. A large backup can fill the network or the server, and so cause the move itself."""
 
 
 def nowhere(address: str, datacenter: str) -> aio.Channel:
@@ -56,14 +76,17 @@ class Gossip(Protocol):
 
 
 class DatacenterRouter:
-    """Finds the other datacenters, and keeps a channel to each used server while that server is alive."""
+    """Finds the other datacenters, and has a link to each one that is in use."""
 
     def __init__(self, identity: Identity, gossip: Gossip, connect: ConnectElsewhere, rng: random.Random) -> None:
         self._identity = identity
         self._gossip = gossip
         self._connect = connect
         self._rng = rng
-        self._channels: dict[str, aio.Channel] = {}
+        self._links: dict[str, DatacenterLink] = {}
+        """By the name of the datacenter, in lower case."""
+        self._new_links: asyncio.Queue[DatacenterLink] = asyncio.Queue()
+        """Those that do not run yet: at most one for each datacenter."""
 
     @property
     def own(self) -> str:
@@ -94,6 +117,7 @@ class DatacenterRouter:
             nonlocal told
             if (found := by_distance(self.own, "", members, {})) != told:
                 told = found
+                self._tell_links(found)
                 tell(found)
 
         while True:
@@ -119,57 +143,106 @@ class DatacenterRouter:
         """The coordinates of this datacenter's members, by name. Raises ``Unavailable``."""
         return await self._gossip.list_coordinates()
 
-    async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None) -> Any:
-        """Forwards a unary call to a server of ``datacenter``, and returns its answer. Raises ``NoPath``."""
-        there = await self._find(datacenter)
-        return await _call(method(self._channel(there, self._rng.choice(there.servers))), request, timeout_s)
+    async def forward(self, method: RemoteMethod, request: Any, datacenter: str, timeout_s: float | None, kind: CallKind) -> Any:
+        """Forwards a unary call to the chosen server of ``datacenter``, and returns its answer. Raises ``NoPath``."""
+        link = await self._link(datacenter)
+        async with link.chosen() as (connection, channel):
+            return await _follow(connection, kind, _call(method(channel), request, timeout_s))
 
     async def ask_soon(self, method: RemoteMethod, request: Any, datacenter: str, within_s: float) -> Any:
-        """``forward`` for a read that must not wait for one server: asks further ones if it fails or does not answer soon."""
-        there = await self._find(datacenter)
-        servers = self._rng.sample(there.servers, min(SERVERS_ASKED, len(there.servers)))
-        calls = [partial(_call, method(self._channel(there, address)), request, within_s) for address in servers]
-        return await first_answer(calls, next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
+        """``forward`` for a read that has less time than a link needs to move: also asks further servers if the chosen one fails or
+        does not answer soon. Their answers count only if ``meta`` shows a leader."""
+        link = await self._link(datacenter)
 
-    async def forward_stream(self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None) -> AsyncGenerator[Any, None]:
-        """Forwards ``first``, or a stream of ``first`` and then ``more``, to a server of ``datacenter``, and yields its answers.
+        async def ask_chosen() -> Any:
+            async with link.chosen() as (connection, channel):
+                return await _follow(connection, CallKind.REPEATABLE, _call(method(channel), request, within_s))
+
+        async def ask_other(address: str) -> Any:
+            with link.channel_to(address) as channel:
+                answer = await _call(method(channel), request, within_s)
+            if not answer.meta.known_leader:
+                raise NoLeader
+            return answer
+
+        others = [each.address for each in link.candidates() if each.address != link.server]
+        spares = [partial(ask_other, address) for address in self._rng.sample(others, min(SERVERS_ASKED - 1, len(others)))]
+        return await first_answer([ask_chosen, *spares], next_after_s=within_s / SERVERS_ASKED, within_s=within_s)
+
+    async def forward_stream(
+        self, method: RemoteMethod, datacenter: str, first: Any, more: Any = None, kind: CallKind = CallKind.REPEATABLE
+    ) -> AsyncGenerator[Any, None]:
+        """Forwards ``first``, or a stream of ``first`` and then ``more``, to the chosen server of ``datacenter``, and yields its answers.
         Raises ``NoPath``."""
-        there = await self._find(datacenter)
-        start = method(self._channel(there, self._rng.choice(there.servers)))
-        call = start(first) if more is None else start()
-        try:
-            async with StreamTasks() as stream_tasks:
-                if more is not None:
-                    await call.write(first)
-                    stream_tasks.start(write_all(more, call), f"catalog: requests to {datacenter}")
-                async for answer in call:
-                    yield readable(answer)
-        except aio.AioRpcError as error:
-            raise error_from_rpc(error) from None
-        finally:
-            call.cancel()
+        link = await self._link(datacenter)
+        async with link.chosen() as (connection, channel):
+            call = method(channel)(first) if more is None else method(channel)()
+            try:
+                async with StreamTasks() as stream_tasks:
+                    if more is not None:
+                        await _follow(connection, kind, call.write(first))
+                        stream_tasks.start(write_all(more, call), f"catalog: requests to {datacenter}")
+                    while (answer := await _follow(connection, kind, call.read())) is not aio.EOF:
+                        yield readable(answer)
+            except aio.AioRpcError as error:
+                raise error_from_rpc(error) from None
+            finally:
+                call.cancel()
+
+    def is_confirmed(self, datacenter: str) -> bool:
+        """Whether the leader of ``datacenter`` has just confirmed that the server to which calls go is up to date."""
+        link = self._links.get(datacenter.lower())
+        return link is not None and link.is_confirmed
+
+    async def run(self) -> None:
+        """Runs the links until cancelled. So none of them inherits the token of a request."""
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                link = await self._new_links.get()
+                tasks.create_task(link.run(), name="catalog: link to another datacenter")
 
     async def close(self) -> None:
-        for channel in self._channels.values():
-            await channel.close()
-        self._channels.clear()
+        """Ends all forwarded calls."""
+        for link in tuple(self._links.values()):
+            await link.close()
 
-    async def _find(self, datacenter: str) -> Datacenter:
-        """The datacenter with its living servers. Raises ``NoPath`` if it has none. Closes the channels to servers that are gone."""
-        known = {each.name.lower(): each for each in await self.list()}
-        there = known.get(datacenter.lower())
+    async def _link(self, datacenter: str) -> DatacenterLink:
+        """The link to a datacenter, made at its first use. Raises ``NoPath`` if that has no living server."""
+        name = datacenter.lower()
+        there = next((each for each in await self.list() if each.name.lower() == name), None)
         if there is None or not there.servers:
             raise NoPath
-        alive = {address for each in known.values() for address in each.servers}
-        for address in self._channels.keys() - alive:
-            await self._channels.pop(address).close()
-        return there
+        link = self._links.get(name)
+        if link is not None and not link.is_closed:
+            link.take(there.servers)
+            return link
+        link = DatacenterLink(self._identity, there.name, lambda address: self._connect(address, there.name), self._rng)
+        link.take(there.servers)
+        self._links[name] = link
+        self._new_links.put_nowait(link)
+        return link
 
-    def _channel(self, there: Datacenter, address: str) -> aio.Channel:
-        """The channel to one of its servers."""
-        if address not in self._channels:
-            self._channels[address] = self._connect(address, there.name)
-        return self._channels[address]
+    def _tell_links(self, datacenters: Sequence[Datacenter]) -> None:
+        servers = {each.name.lower(): each.servers for each in datacenters}
+        self._links = {name: link for name, link in self._links.items() if not link.is_closed}
+        for name, link in self._links.items():
+            link.take(servers.get(name, ()))
+
+
+async def _follow(connection: Connection, kind: CallKind, answer: Awaitable[T]) -> T:
+    """Returns the answer, unless the link leaves the server first."""
+    match kind:
+        case CallKind.REPEATABLE:
+            return await connection.follow(answer, Reason.ENDED)
+        case CallKind.WRITE:
+            try:  # a server that stops has ended the link's stream, and still answers its open requests
+                return await connection.follow(answer, Reason.LATE)
+            except Unavailable as error:
+                if type(error) is not Unavailable:  # the more exact errors say what was done
+                    raise
+                raise UnknownOutcome(f"the request was forwarded, but {error}; it may or may not have been applied") from None
+        case CallKind.BACKUP:
+            return await answer
 
 
 async def _call(call: Callable[..., Any], request: Any, timeout_s: float | None) -> Any:
@@ -209,14 +282,14 @@ def in_any_datacenter(stub: Stub, as_forwarded: Callable[[Any], Any] = lambda re
     the request to forward."""
 
     def decorate(method: UnaryMethod) -> UnaryMethod:
-        remote = _same_method(stub, method)
+        remote, kind = _same_method(stub, method), _kind_of(stub, method)
 
         async def answer(servicer: Any, request: Any, context: Any) -> Any:
             datacenters: DatacenterRouter = servicer.datacenters
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return await method(servicer, request, context)
-            return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining())
+            return await datacenters.forward(remote, as_forwarded(request), datacenter, context.time_remaining(), kind)
 
         return answer
 
@@ -227,18 +300,26 @@ def stream_in_any_datacenter(stub: Stub) -> Callable[[StreamMethod], StreamMetho
     """``in_any_datacenter`` for a method that answers one request with a stream."""
 
     def decorate(method: StreamMethod) -> StreamMethod:
-        remote = _same_method(stub, method)
+        remote, kind = _same_method(stub, method), _kind_of(stub, method)
 
         def answer(servicer: Any, request: Any, context: Any) -> AsyncIterator[Any]:
             datacenters: DatacenterRouter = servicer.datacenters
             datacenter = request.header.datacenter
             if not datacenters.is_remote(datacenter):
                 return method(servicer, request, context)
-            return datacenters.forward_stream(remote, datacenter, request)
+            return datacenters.forward_stream(remote, datacenter, request, kind=kind)
 
         return answer
 
     return decorate
+
+
+def _kind_of(stub: Stub, method: Callable[..., Any]) -> CallKind:
+    service, name = stub.__name__.removesuffix("Stub"), method.__name__
+    if service == "SnapshotService":
+        return CallKind.BACKUP
+    may_write = OPERATIONS.get(f"/rostra.v1.{service}/{name}") in (Operation.WRITE, Operation.OPERATOR)
+    return CallKind.WRITE if may_write and not name.startswith(("Get", "List")) else CallKind.REPEATABLE
 
 
 def _same_method(stub: Stub, method: Callable[..., Any]) -> RemoteMethod:

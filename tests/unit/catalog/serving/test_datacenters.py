@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
@@ -18,6 +19,8 @@ from rostra.common.rpc.inprocess import InProcessChannel
 from rostra.common.rpc.status import error_from_rpc
 from rostra.errors import BadRequest, NoPath
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2, snapshot_pb2, snapshot_pb2_grpc
+
+from ..conftest import stop
 
 
 def server(name: str, status: MemberStatus = MemberStatus.ALIVE, role: str = "rostra") -> Member:
@@ -91,16 +94,20 @@ class Servers(catalog_pb2_grpc.CatalogServiceServicer, snapshot_pb2_grpc.Snapsho
 
 
 @pytest.fixture
-def dc1() -> aio.Channel:
-    """The channel to a server in dc1, which can reach one in dc2."""
+async def dc1() -> AsyncIterator[aio.Channel]:
+    """The channel to a server in dc1, which can reach one in dc2. That one takes no Watch stream, and is asked all the same."""
+    tasks = []
 
     def start(datacenter: str, others: Mapping[str, aio.Channel]) -> aio.Channel:
         handlers, servers = Handlers(), Servers(datacenter, others)
         handlers.add(catalog_pb2_grpc.add_CatalogServiceServicer_to_server, servers)
         handlers.add(snapshot_pb2_grpc.add_SnapshotServiceServicer_to_server, servers)
+        tasks.append(asyncio.create_task(servers.datacenters.run()))
         return InProcessChannel(handlers, verify=True)
 
-    return start("dc1", {"dc2": start("dc2", {})})
+    yield start("dc1", {"dc2": start("dc2", {})})
+    for task in tasks:
+        await stop(task)
 
 
 @pytest.mark.parametrize(("asked", "answers"), [("", "dc1"), ("DC1", "dc1"), ("dc2", "dc2")])
