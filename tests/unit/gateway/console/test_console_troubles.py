@@ -85,7 +85,13 @@ def test_older_nodes_are_counted_and_do_not_hold_up_an_upgrade():
     assert found.text.endswith("which report nothing: 1.")
 
 
-def test_the_tag_stays_short_and_loses_no_kind():
-    tag = trouble_tag(Trouble(name, "n" * 200) for name in KINDS)
-    assert len(tag) <= MAX_TAG_CHARACTERS
-    assert {each.kind for each in troubles_in({"trouble": tag})} == set(KINDS)
+def test_the_tag_stays_short_and_loses_warnings_first():
+    def told(names):
+        tag = trouble_tag(Trouble(name, "n" * 200) for name in names)
+        assert len(tag) <= MAX_TAG_CHARACTERS
+        return [each.kind for each in troubles_in({"trouble": tag})]
+
+    some = sorted(KINDS)[:8]
+    assert sorted(told(some)) == some
+    kept = [KINDS[name].is_critical for name in told(KINDS)]
+    assert kept == sorted((kind.is_critical for kind in KINDS.values()), reverse=True)[: len(kept)]
