@@ -50,8 +50,9 @@ KINDS: Final[Mapping[str, Kind]] = {
     "other_cluster": Kind(
         "identity",
         True,
-        "The gossip pool has servers of two clusters.",
-        "Stop the server that does not belong here. To let it join, empty its data folder and start it without -bootstrap.",
+        "The gossip pool, or the log in etcd, has servers of two clusters.",
+        "Stop the server that does not belong here. To let it join, empty its data folder and start it without -bootstrap. On etcd, give "
+        "each cluster its own etcd.prefix, and the servers of one cluster the same gossip key and -retry-join.",
     ),
     "no_member": Kind(
         "identity",
@@ -101,6 +102,42 @@ KINDS: Final[Mapping[str, Kind]] = {
         True,
         "The copies of tokens and policies from the primary datacenter are not fresh, so a deleted token may still work here.",
         "Check the replication token, the link to the primary datacenter, and its leader. GET /v1/acl/replication has the last error.",
+    ),
+    "etcd_full": Kind(
+        "progress",
+        True,
+        "The database of etcd is full, so nothing can be written.",
+        "Compact and defragment etcd, or raise its quota. Then run etcdctl alarm disarm.",
+    ),
+    "etcd_refuses": Kind(
+        "progress",
+        True,
+        "etcd refuses the login of the server, or its access to the prefix.",
+        "Correct etcd.user and its password, then run rostra reload there. The role of that user needs readwrite on the prefix.",
+    ),
+    "etcd_restored": Kind(
+        "progress",
+        True,
+        "etcd has lost entries that the server has seen: it was restored from an older backup, or emptied. The server has stopped.",
+        "To go on with what etcd has, delete the key cluster below the prefix. If etcd is empty, restore it, or restart one server.",
+    ),
+    "etcd_silent": Kind(
+        "progress",
+        True,
+        "etcd does not answer the server.",
+        "Check that most members of etcd run, that the server reaches etcd.endpoints, and that the certificates of both are valid.",
+    ),
+    "etcd_member_down": Kind(
+        "progress",
+        False,
+        "A member of etcd does not answer the server.",
+        "Repair that member, or the way to it. If it is gone for good, take it out of etcd.endpoints.",
+    ),
+    "cut_off": Kind(
+        "network",
+        True,
+        "The server reaches etcd, but too few of the other servers that use it. So it does not lead.",
+        "Open the server port and the gossip port between the servers, and check -retry-join. Two clusters need two values of etcd.prefix.",
     ),
     "source_silent": Kind(
         "sources",
