@@ -19,11 +19,12 @@ sys.path.insert(0, str(Path(__file__).parents[1]))
 
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.role_clients.gossip import MemberEvent, Members
+from rostra.common.role_clients.gossip import GossipStatus, MemberEvent, Members
 from rostra.common.rpc.doors import Door
 from rostra.common.rpc.handlers import Handlers
 from rostra.consensus.core.timing import scaled_timing
 from rostra.consensus.raft.role import ConsensusRole, ConsensusSettings
+from rostra.errors import Unsupported
 from rostra.v1 import consensus_pb2_grpc, raft_pb2_grpc
 from tests.support.connector import PlainConnector
 
@@ -57,6 +58,10 @@ class KnownServers:
         yield Members(tuple(members), True)
         await asyncio.get_running_loop().create_future()
 
+    async def get_status(self, timeout_s: float) -> GossipStatus:
+        """Raises ``Unsupported``: there is no pool."""
+        raise Unsupported("no gossip")
+
 
 def on_raft(identity: Identity, servers: Sequence[str], address: str, folder: Path, expect: int, handlers: Handlers) -> ConsensusRole:
     settings = ConsensusSettings(
@@ -73,20 +78,20 @@ def on_raft(identity: Identity, servers: Sequence[str], address: str, folder: Pa
     return role
 
 
-def on_etcd(identity: Identity, address: str, etcd: Sequence[str]) -> EtcdRole:
+def on_etcd(identity: Identity, servers: Sequence[str], address: str, etcd: Sequence[str]) -> EtcdRole:
     from rostra.consensus.etcd.access import connect_member
     from rostra.consensus.etcd.members import Members as EtcdMembers
     from rostra.consensus.etcd.role import EtcdRole, EtcdSettings
 
     settings = EtcdSettings("/rostra/dc1/", address, primary_grace_s=math.inf, snapshot_threshold=NO_SNAPSHOTS, trailing_logs=TRAILING)
-    return EtcdRole(identity, settings, EtcdMembers(etcd, connect_member), PlainConnector(), random.Random())
+    return EtcdRole(identity, settings, EtcdMembers(etcd, connect_member), KnownServers(servers, 0), PlainConnector(), random.Random())
 
 
 async def serve(number: int, servers: Sequence[str], folder: Path, *, expect: int, etcd: Sequence[str]) -> None:
     """Until SIGTERM."""
     identity = Identity(f"n{number}", f"n{number}", "dc1", "127.0.0.1", "127.0.0.1", server=True)
     address, handlers = servers[number - 1], Handlers()
-    role = on_etcd(identity, address, etcd) if etcd else on_raft(identity, servers, address, folder, expect, handlers)
+    role = on_etcd(identity, servers, address, etcd) if etcd else on_raft(identity, servers, address, folder, expect, handlers)
     handlers.add(consensus_pb2_grpc.add_ConsensusServiceServicer_to_server, role.servicer)
     door = Door("server port", [address], handlers, {})
     await role.start()

@@ -825,6 +825,7 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     COMMAND_LEVEL_FIELD_NUMBER: _builtins.int
     TICKET_DIGEST_FIELD_NUMBER: _builtins.int
     PROGRESS_FIELD_NUMBER: _builtins.int
+    CONTACTS_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     """Cluster ID; empty before bootstrap."""
     state: _builtins.str
@@ -851,6 +852,10 @@ class ConsensusServiceGetStatusResponse(_message.Message):
     def progress(self) -> Global___ServerProgress:
         """Whether this server gets its work done. Absent: a server before version 0.4."""
 
+    @_builtins.property
+    def contacts(self) -> Global___ServerContacts:
+        """What this server knows of the other servers. Only with the log in etcd, since version 0.5."""
+
     def __init__(
         self,
         *,
@@ -862,14 +867,49 @@ class ConsensusServiceGetStatusResponse(_message.Message):
         command_level: _builtins.int = ...,
         ticket_digest: _builtins.bytes = ...,
         progress: Global___ServerProgress | None = ...,
+        contacts: Global___ServerContacts | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["id", b"id", "leadership", b"leadership", "progress", b"progress"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["contacts", b"contacts", "id", b"id", "leadership", b"leadership", "progress", b"progress"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "id", b"id", "leadership", b"leadership", "progress", b"progress", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_id", b"cluster_id", "command_level", b"command_level", "contacts", b"contacts", "id", b"id", "leadership", b"leadership", "progress", b"progress", "state", b"state", "stats", b"stats", "ticket_digest", b"ticket_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ConsensusServiceGetStatusResponse: _TypeAlias = ConsensusServiceGetStatusResponse  # noqa: Y015
+
+@_typing.final
+class ServerContacts(_message.Message):
+    """ServerContacts lets a server find out whether it is cut off from the others, or of another cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SILENT_FIELD_NUMBER: _builtins.int
+    MET_FIELD_NUMBER: _builtins.int
+    JOINING_FIELD_NUMBER: _builtins.int
+    joining: _builtins.bool
+    """Whether this server has addresses to join, of which none has answered yet."""
+    @_builtins.property
+    def silent(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Store IDs of the servers that did not answer the last status request of this one."""
+
+    @_builtins.property
+    def met(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Node IDs and addresses (HOST:PORT) of the servers that are or were in the gossip pool of this one."""
+
+    def __init__(
+        self,
+        *,
+        silent: _abc.Iterable[_builtins.str] | None = ...,
+        met: _abc.Iterable[_builtins.str] | None = ...,
+        joining: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["joining", b"joining", "met", b"met", "silent", b"silent"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ServerContacts: _TypeAlias = ServerContacts  # noqa: Y015
 
 @_typing.final
 class ServerProgress(_message.Message):

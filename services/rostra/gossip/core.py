@@ -154,6 +154,7 @@ class Core:
         return {
             "members": len(self.serf.members),
             "health_score": self.awareness.score,
+            "unanswered_probes": self._prober.unanswered,
             "member_time": self.serf.members.clock.time,
             "event_time": self.serf.events.clock.time,
             "query_time": self.serf.queries.clock.time,

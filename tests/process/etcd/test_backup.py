@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
-from tests.support.waiting import eventually
+from rostra.consensus.etcd.follow import RESTORED_S
+from tests.support.sizes import sized
+from tests.support.waiting import Stopwatch, eventually
 
-from ..consensus.servers import Server
-from .cluster import PREFIX, both
+from ..consensus.servers import Server, started
+from ..harness import etcd as harness
+from .cluster import PREFIX, both, on_etcd
+from .test_upkeep import store
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
 
@@ -39,3 +44,39 @@ def test_servers_wait_for_a_decision_and_then_begin_anew_from_the_backup(tmp_pat
         expected = {"before", *(f"by-{name}" for name in ("s1", "s2", "s3")), "s1", "s2", "s3"}
         for server in servers.all:
             eventually(lambda server=server: nodes(server) == expected, 10, "every catalog has what the backup had")
+
+
+def keys(server: Server, prefix: str) -> set[str] | None:
+    """None if the server does not serve."""
+    answer = server.api.get(f"/v1/kv/{prefix}?keys&consistent", within_s=10)
+    return None if answer.status_code == 500 else set(answer.json() if answer.status_code == 200 else ())
+
+
+@pytest.mark.timeout(1800)
+def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tmp_path: Path) -> None:
+    """The restarted server goes on with the older log. Its writes reach and pass the place where the other one has stopped."""
+    flags = ['-hcl=performance { rpc_hold_timeout = "1s" }']
+    with (
+        harness.started(harness.Etcd(tmp_path, 1)) as etcd,
+        started(on_etcd(tmp_path, etcd, flags, count=2)) as servers,
+        ThreadPoolExecutor(4) as writers,
+    ):
+        restarted, waiting = servers.all
+        for number in range(sized(2, full=30)):
+            prefix, backup = f"{number}/", tmp_path / f"backup-{number}"
+            store(waiting, f"{prefix}kept")
+            etcd.save(backup)
+            lost, new = ({f"{prefix}{name}-{each}" for each in range(count)} for name, count in (("lost", 40), ("new", 80)))
+            for key in lost:
+                store(waiting, key)
+            restarted.kill()
+            etcd.restore(backup)
+            restarted.start()
+            eventually(lambda stops=number + 1: waiting.running().output.count("no longer has entry") >= stops, 30, "the other one stops")
+            list(writers.map(lambda key: store(restarted, key), new))
+            expected, watch = new | {f"{prefix}kept"}, Stopwatch()
+            while watch.elapsed_s < 2 * RESTORED_S:  # it looks at etcd again
+                assert keys(waiting, prefix) in (None, expected), f"round {number}"
+            etcd.ctl("del", f"{PREFIX}cluster")
+            for server in servers.all:
+                eventually(lambda server=server, prefix=prefix, expected=expected: keys(server, prefix) == expected, 30, "both are equal")

@@ -6,6 +6,7 @@ import contextlib
 import json
 import random
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 
 import httpx
@@ -16,7 +17,7 @@ from tests.support.waiting import eventually
 
 from ..consensus import servers
 from ..consensus.servers import Server, Servers
-from ..deploy.previous import NoHistory, prepared_version, second_version
+from ..deploy.previous import NoHistory, last_version, prepared_version, second_version
 from ..harness.etcd import NETWORK as ETCD_NETWORK
 from ..harness.etcd import Etcd, Files, started
 from ..harness.http import PLAIN, index_of
@@ -109,9 +110,10 @@ def test_a_small_etcd_takes_twice_its_quota_and_a_full_one_is_still_read(tmp_pat
         store(server, "again")
 
 
-def test_servers_of_the_last_release_and_of_this_version_read_the_snapshots_of_each_other(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", [second_version, last_version])
+def test_servers_of_a_release_and_of_this_version_share_a_log_and_its_snapshots(tmp_path: Path, version: Callable[[], str]) -> None:
     try:
-        released = prepared_version(second_version())
+        released = prepared_version(version())
     except NoHistory as reason:
         pytest.skip(str(reason))
     rng = random.Random(1)
@@ -145,3 +147,6 @@ def test_servers_of_the_last_release_and_of_this_version_read_the_snapshots_of_e
             has(old, "first", value)
             store(old, "last", b"old")
             has(new, "last", b"old")
+            store(new, "beside-the-old-follower", b"new")
+            has(old, "beside-the-old-follower", b"new")
+            assert rostra.wait_for_leader() is new

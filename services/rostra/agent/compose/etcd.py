@@ -57,8 +57,9 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
         snapshot_interval_s=settings.server.raft_snapshot_interval_s,
         trailing_logs=settings.server.raft_trailing_logs,
         check_command=check_proposal,
+        has_join_addresses=bool(settings.join.start_join or settings.join.retry_join),
     )
-    role = ServerOnEtcd(identity, role_settings, members, assembly.wiring.connector, assembly.rng)
+    role = ServerOnEtcd(identity, role_settings, members, assembly.gossip(), assembly.wiring.connector, assembly.rng)
     files.on_reconnect = role.consensus.watch_anew
     if assembly.path is not None:
         role.former = FormerLog(assembly.path, members, role_settings.prefix, may_begin=etcd.first_index > 0)

@@ -10,6 +10,9 @@ The log:
 ``clocks``       the time and the date for batches; the comparison of wall clocks
 ``write``        group commit
 ``reads``        linearizable reads
+``pool``         what gossip shows of the other servers
+``contacts``     whether this server reaches them, so that it may lead
+``entrance``     keeps a server out of the log of another cluster
 ``office``       the lease of a server, and leadership
 ``levels``       the level of commands that the log may hold
 ``snapshots``    snapshots in etcd, and trimming
@@ -19,6 +22,7 @@ The services on top of it:
 ``driver``       one server as a whole; implements ``Engine``
 ``machines``     the attached state machines
 ``membership``   the servers, for operators
+``troubles``     reports what ``driver`` and ``health`` find
 ``role``         the role, in the place of ``rostra.consensus.raft.role``
 ``visitor``      reads the log, and gives an empty one its first command, before the role starts
 

@@ -38,6 +38,8 @@ class Access(Protocol):
 
     answered_at: float
     """When etcd last answered, by the clock of the event loop."""
+    refusal: str
+    """Why etcd has refused this server's user. It stays until a caller empties it."""
 
     async def range(self, request: wire_pb2.RangeRequest, *, within_s: float = HOLD_S) -> wire_pb2.RangeResponse: ...
 

@@ -18,11 +18,14 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.model import PeerId, ReadMode
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.clocks import Clocks
+from rostra.consensus.etcd.contacts import Contacts
+from rostra.consensus.etcd.entrance import Entrance
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Server
 from rostra.consensus.etcd.levels import raise_level
 from rostra.consensus.etcd.machines import StateMachines
 from rostra.consensus.etcd.office import Office
+from rostra.consensus.etcd.pool import Pool
 from rostra.consensus.etcd.reads import ATTEMPT_S, Reads
 from rostra.consensus.etcd.snapshots import Snapshots
 from rostra.consensus.etcd.state import State
@@ -51,6 +54,7 @@ class EtcdConsensus:
         state: State,
         access: Access,
         peers: Peers,
+        pool: Pool,
         *,
         first_index: int,
         limits: Limits,
@@ -59,6 +63,7 @@ class EtcdConsensus:
         rng: random.Random,
     ) -> None:
         self.view = state
+        state.is_admitted = False
         self.command_level = own.level
         self._own = own
         self._access = access
@@ -70,19 +75,26 @@ class EtcdConsensus:
         self._writer = Writer(self._follower, access, limits, self._clocks)
         self._reads = Reads(self._follower)
         self.state_machines = StateMachines(state, Snapshots(state, access, trailing=trailing, compact=compact), limits)
-        self._office = Office(own, self._follower, self._writer, access, self._is_fit_to_lead, rng)
+        self.contacts = Contacts(state, pool, peers.ask_status_of)
+        self._entrance = Entrance(own, pool, self.contacts)
+        self._office = Office(own, self._follower, self._writer, access, self._entrance, self._is_fit_to_lead, rng)
+        self._admitted = asyncio.Event()
+        self._started_at = math.inf
         self._leadership = Watched(NOBODY)
         self._vacant_since = -math.inf
         self._seen_history = ("", 0)
 
     async def run(self) -> None:
         """Serves until cancelled. Raises a group with ``Unsupported`` or ``Conflict`` if this server must not go on."""
+        self._started_at = asyncio.get_running_loop().time()
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._follower.run(), name="etcd: follow the log")
                 tasks.create_task(self._writer.run(), name="etcd: group commit")
                 tasks.create_task(self._reads.run(), name="etcd: reads")
                 tasks.create_task(self._office.run(), name="etcd: lease")
+                tasks.create_task(self.contacts.run(), name="etcd: contacts")
+                tasks.create_task(self._resign_when_cut_off(), name="etcd: resign")
                 tasks.create_task(self._do_duties(), name="etcd: duties")
                 tasks.create_task(self._keep_date(), name="etcd: date")
         finally:
@@ -96,6 +108,8 @@ class EtcdConsensus:
             if self._seen_history[0]:
                 self.state_machines.detach_all()  # they ask for the cluster and for their place in its log, and begin anew
             self._seen_history = history
+            if state.is_admitted:
+                self._admitted.set()
         self._clocks.follow()
         self.state_machines.wake()
         self._office.look()
@@ -107,12 +121,15 @@ class EtcdConsensus:
         self._follower.catch_up_again()
 
     def _update_leadership(self) -> None:
-        leader, leads = self.view.leader, self._office.leads
+        """A server that cannot use etcd or the leader names no leader, so that its clients look for a better server."""
+        state, leader, leads = self.view, self.view.leader, self._office.leads
         if leader is not None:
             self._vacant_since = asyncio.get_running_loop().time()
-        if leader is None or (leader.process == self._own.process and not leads) or self.last_contact_s > HOLD_S:
-            serves = leader is None and bool(self.view.cluster_id) and not self.view.is_restored and self.last_contact_s <= HOLD_S
-            new = Leadership(self.view.log.last_term, None, "", "", is_leader=False, needs_no_leader=serves)
+        serves = bool(state.cluster_id) and not state.is_restored and not self._access.refusal and self.last_contact_s <= HOLD_S
+        if leader is not None and self.contacts.has_lost(leader.process):
+            leader = None
+        if leader is None or (leader.process == self._own.process and not leads) or not serves:
+            new = Leadership(state.log.last_term, None, "", "", is_leader=False, needs_no_leader=serves and leader is None)
         else:
             new = Leadership(leader.term, PeerId(leader.node_id, leader.process), leader.name, leader.address, leads)
         former = self._leadership.value
@@ -129,7 +146,34 @@ class EtcdConsensus:
         while True:
             await asyncio.sleep(DUTIES_S)
             self._update_leadership()
+            self._entrance.look(is_inside=self.view.is_admitted)
             self.state_machines.check(clock(), leads=self._office.leads)
+
+    async def _resign_when_cut_off(self) -> None:
+        while True:
+            await asyncio.sleep(DUTIES_S)
+            if self.contacts.is_cut_off and self._office.leads:
+                log.warning("the leader is cut off from the other servers: resigning", extra={"reason": self.contacts.reason})
+                with contextlib.suppress(RostraError):
+                    await self._office.resign()
+
+    def troubles(self) -> dict[str, str]:
+        """The details of this server's troubles, by kind."""
+        state, entrance, found = self.view, self._entrance, {}
+        silent_s = asyncio.get_running_loop().time() - max(self._access.answered_at, self._started_at)
+        if self._access.refusal:
+            found["etcd_refuses"] = f"{self._access.refusal}."
+        elif silent_s > HOLD_S:
+            found["etcd_silent"] = f"No answer for {silent_s:.0f} s."
+        if state.is_restored:
+            found["etcd_restored"] = f"It no longer has entry {state.log.last_index}. The key is {state.keys.cluster.decode()}."
+        elif other := entrance.stranger or entrance.awaited:
+            unmet = f"Server {other.name} at {other.address} uses the prefix {state.keys.prefix} in etcd, and gossip has not met it."
+            waits = "" if state.is_admitted else " This server reads and writes nothing."
+            found["other_cluster" if entrance.stranger else "cut_off"] = unmet + waits
+        elif self.contacts.is_cut_off and self.contacts.reason and not found:  # else its list of servers may be old
+            found["cut_off"] = f"Here, {self.contacts.reason}."
+        return found
 
     async def _keep_date(self) -> None:
         """Appends the date when the leader's wall clock was set."""
@@ -144,7 +188,10 @@ class EtcdConsensus:
                     self._clocks.forget_date()
 
     def _is_fit_to_lead(self) -> bool:
-        """A server with a hindrance leaves the office to others for ``primary_grace_s``. If that is infinite, it needs no state machine."""
+        """A server with a hindrance leaves the office to others for ``primary_grace_s``. If that is infinite, it needs no state machine.
+        A server that is cut off never stands."""
+        if self.contacts.is_cut_off:
+            return False
         grace_s, vacant_s = self._limits.primary_grace_s, asyncio.get_running_loop().time() - self._vacant_since
         is_fit = self.state_machines.has_primary and self.state_machines.stalls.hindrance is None
         return is_fit or len(self.view.servers) < 2 or grace_s == math.inf or vacant_s > grace_s
@@ -162,6 +209,7 @@ class EtcdConsensus:
     ) -> list[Outcome]:
         """As ``Engine.propose``."""
         self._require_log()
+        await self._be_admitted(timeout_s)
         size = self._writer.check(commands)
         if level > self.view.level:
             await raise_level(self.view, self._access, level, self.command_level)
@@ -170,6 +218,8 @@ class EtcdConsensus:
                 return await self._peers.forward(leader, commands, only_in_term, level, timeout_s)
         try:
             async with asyncio.timeout(timeout_s):
+                if only_in_term:
+                    await self.contacts.confirm(lambda: self._leads_in(only_in_term))
                 return await self._writer.add(commands, size, only_in_term)
         except TimeoutError:
             return [UnknownOutcome(f"not decided within {timeout_s:g} s") for _ in commands]
@@ -177,18 +227,33 @@ class EtcdConsensus:
     def propose_if_leader(
         self, commands: Sequence[bytes], *, only_in_term: int = 0, level: int = 1, forwarded_by: str = ""
     ) -> asyncio.Future[list[Outcome]] | None:
-        """As ``Engine.propose_if_leader``. Also appends the commands if this server does not lead, but has no stream to the leader."""
+        """As ``Engine.propose_if_leader``. Also appends the commands if this server does not lead, but has no stream to the leader.
+        Commands for one term need ``propose``: the other servers are asked first."""
         self._require_log()
         if not self.view.cluster_id:
             raise NoLeader
-        if level > self.view.level or self._reachable_leader(forwarded_by) is not None:
+        if only_in_term or level > self.view.level or self._reachable_leader(forwarded_by) is not None:
             return None
         return self._writer.add(commands, self._writer.check(commands), only_in_term)
+
+    def _leads_in(self, term: int) -> bool:
+        return self._office.leads and self.view.log.last_term == term
+
+    async def _be_admitted(self, timeout_s: float) -> None:
+        if self.view.is_admitted:
+            return
+        try:
+            async with asyncio.timeout(timeout_s):
+                await self._admitted.wait()
+        except TimeoutError:
+            raise NoLeader from None
 
     def _require_log(self) -> None:
         """Refuses what would wait in vain."""
         if self.view.is_restored:
             raise NoLeader("No cluster leader: etcd was restored from an older backup (see the log of the server)")
+        if not self.view.is_admitted and (self._entrance.stranger or self._entrance.awaited):
+            raise NoLeader("No cluster leader: this server has not met the servers of its log in etcd (run rostra status on it)")
 
     def _reachable_leader(self, forwarded_by: str) -> PeerId | None:
         """The leader, if it is another server with an open stream."""
@@ -206,6 +271,7 @@ class EtcdConsensus:
     async def read_index(self, mode: ReadMode, *, timeout_s: float = HOLD_S) -> int:
         """As ``Engine.read_index``. Both modes are the same here."""
         self._require_log()
+        await self._be_admitted(timeout_s)
         return await self._reads.read_index(timeout_s)
 
     def join_read(self, mode: ReadMode) -> asyncio.Future[int]:

@@ -60,9 +60,10 @@ _PASSING: Final = ("too many requests", "no leader")
 _NEVER_SENT: Final = "failed to connect to all addresses"
 _TOO_LARGE: Final = "grpc: received message larger than max"
 """From etcd's gRPC, which reads no request far above the limit. Ours words it differently."""
+_WRONG_LOGIN: Final = "authentication failed"
 _FULL: Final = "space exceeded"
 _REFUSALS: Final[Mapping[type[Refused], Sequence[str]]] = {
-    Forbidden: ("permission denied", "authentication failed", "user name"),
+    Forbidden: ("permission denied", _WRONG_LOGIN, "user name"),
     TooLarge: ("request is too large", _TOO_LARGE),
     Compacted: ("has been compacted",),
     Refused: ("lease not found", "too many operations"),
@@ -103,6 +104,11 @@ class Failure(Exception):
     def is_final(self) -> bool:
         """Whether etcd has answered, and a repetition would get the same answer."""
         return self.finding in (Finding.REFUSED, Finding.OVER)
+
+    @property
+    def is_wrong_login(self) -> bool:
+        """Whether etcd does not know the user with this password."""
+        return _WRONG_LOGIN in str(self)
 
     def error(self) -> Unavailable:
         """The error for the caller, after a final failure."""

@@ -6,6 +6,7 @@ etcd takes no more writes when its database has reached the quota, and only its 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 import re
@@ -16,7 +17,7 @@ from prometheus_client import Gauge
 from prometheus_client.metrics_core import Metric
 
 from rostra.consensus.etcd.failures import Refused
-from rostra.consensus.etcd.members import Members
+from rostra.consensus.etcd.members import STATUS_S, Members
 from rostra.errors import Unavailable, Unsupported
 from rostra.etcd.wire_pb2 import StatusResponse
 
@@ -63,6 +64,10 @@ class Health:
         self._refusing: Mapping[str, Refused] = {}
         self._reported: set[tuple[str, str]] = set()
         self._warned_at = 0.0
+        self._missed: set[str] = set()
+        """The members that did not answer the last time."""
+        self._down: set[str] = set()
+        """Those of them that did not answer the time before either."""
 
     async def run(self) -> None:
         """Runs until cancelled. Raises ``Unsupported`` if a member's version is too old when this server starts; later it only warns."""
@@ -73,6 +78,7 @@ class Health:
         is_first = True
         while True:
             await self._ask()
+            await self._try_space()
             self._look_at_versions(is_first=is_first)
             if self._fullest is not None:
                 is_first = False
@@ -90,7 +96,22 @@ class Health:
 
     @property
     def _is_full(self) -> bool:
-        return any(NO_SPACE in problem for status in self._found.values() for problem in status.errors)
+        return self._members.is_full or any(NO_SPACE in problem for status in self._found.values() for problem in status.errors)
+
+    async def _try_space(self) -> None:
+        """etcd may not tell its alarms to this user. But it grants a lease only if it has space."""
+        if self._members.is_full:
+            with contextlib.suppress(Unavailable):
+                await self._members.lease_grant(1, within_s=STATUS_S)
+
+    def troubles(self) -> dict[str, str]:
+        """The details of the troubles, by kind."""
+        found = {}
+        if self._is_full:
+            found["etcd_full"] = "" if self._fullest is None else f"It has {self._fullest.db_size / MIB:.1f} MiB."
+        if self._down and self._answering:
+            found["etcd_member_down"] = f"No answer from {', '.join(sorted(self._down))}."
+        return found
 
     async def _ask(self) -> None:
         """Asks every member for its state."""
@@ -109,6 +130,8 @@ class Health:
             extra = {"reason": str(next(iter(refusing.values()))), "advice": advice}
             log.warning("etcd does not tell its size and version, so rostra cannot warn before it is full", extra=extra)
         self._found, self._refusing = found, refusing
+        missed = set(endpoints) - found.keys() - refusing.keys()
+        self._down, self._missed = self._missed & missed, missed
 
     def _look_at_versions(self, *, is_first: bool) -> None:
         for endpoint, status in self._found.items():

@@ -19,7 +19,7 @@ from grpc import aio
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
-from rostra.consensus.etcd.failures import Failure, Finding
+from rostra.consensus.etcd.failures import Failure, Finding, Forbidden
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.member import Member
 from rostra.consensus.etcd.methods import Method
@@ -62,6 +62,10 @@ class Members:
         self._rng = rng or random.Random()
         self.answered_at = -math.inf
         """When etcd last answered, by the clock of the event loop."""
+        self.refusal = ""
+        """As ``Access.refusal``."""
+        self.is_full = False
+        """Whether etcd has had no space for a request since it last granted a lease."""
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -100,7 +104,9 @@ class Members:
 
     async def lease_grant(self, ttl_s: int, *, within_s: float = HOLD_S) -> int:
         """The number of a new lease. After a lost answer there may be another one, which ends by itself."""
-        return (await self._ask(methods.LEASE_GRANT, wire_pb2.LeaseGrantRequest(ttl=ttl_s), within_s)).id
+        lease = (await self._ask(methods.LEASE_GRANT, wire_pb2.LeaseGrantRequest(ttl=ttl_s), within_s)).id
+        self.is_full = False
+        return lease
 
     async def lease_revoke(self, lease: int, *, within_s: float = HOLD_S) -> None:
         """Ends a lease, and deletes its keys. Raises ``Refused`` if it does not exist."""
@@ -121,11 +127,18 @@ class Members:
         try:
             return await self._logged_in(partial(_ask, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
         except Failure as failure:
+            if failure.is_wrong_login:
+                self.refusal = str(failure.error())
             raise failure.error() if failure.is_final else Unavailable(f"{endpoint} does not answer: {failure}") from None
 
     async def _ask(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         move_on_s = MOVE_ON_S + request.ByteSize() / BYTES_PER_S
-        return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
+        try:
+            return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
+        except Forbidden as error:
+            if method is not methods.COMPACT:  # a server does without that right
+                self.refusal = str(error)
+            raise
 
     async def _repeat(self, send: Send[Response], within_s: float, *, changes: bool, move_on_s: float = MOVE_ON_S) -> Response:
         """The first answer. The next attempt begins when one fails, or is silent for ``move_on_s``."""
@@ -140,9 +153,8 @@ class Members:
                 done, running = await asyncio.wait(running, timeout=min(move_on_s, left_s), return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     self._leave(member, "no answer")
-                for task in done:
-                    if task.exception() is None:
-                        return task.result()
+                if answered := [task for task in done if task.exception() is None]:  # asyncio logs an exception that nobody has looked at
+                    return answered[0].result()
                 found = [_failure(task) for task in done]
                 is_open |= changes and any(failure.finding is Finding.OPEN for failure in found)
                 for failure in found:
@@ -159,8 +171,7 @@ class Members:
         finally:
             for task in running:
                 task.cancel()
-            if running:
-                await asyncio.wait(running)
+            await asyncio.gather(*running, return_exceptions=True)
 
     async def _attempt(self, send: Send[Response], member: Member, timeout_s: float) -> Response:
         """One attempt. If the member fails, the next one begins at another member."""
@@ -168,7 +179,7 @@ class Members:
             answer = await self._logged_in(send, member, timeout_s)
         except Failure as failure:
             if failure.finding is Finding.OVER:
-                self.answered_at = asyncio.get_running_loop().time()
+                self.answered_at, self.is_full = asyncio.get_running_loop().time(), True
             elif failure.finding in (Finding.NOT_DONE, Finding.OPEN):
                 self._leave(member, str(failure))
             raise

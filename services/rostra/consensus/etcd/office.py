@@ -2,6 +2,8 @@
 
 The leader has duties, and gets the writes of the other servers so that fewer transactions fail. Nothing depends on there being only one:
 its commands name their term, and the log orders the terms. So a server stands for election as soon as the ``leader`` key is gone.
+
+etcd renews a lease without a login. So a server gives up its lease itself when etcd refuses its user, or no longer has its log.
 """
 
 from __future__ import annotations
@@ -11,16 +13,19 @@ import contextlib
 import logging
 import math
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from rostra.common.rpc.back_off import BackOff
 from rostra.consensus.etcd.access import Access
+from rostra.consensus.etcd.entrance import Entrance
+from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Leader, Server, decode_record, encode_record
 from rostra.consensus.etcd.methods import delete, get, is_unchanged, put, transaction
 from rostra.consensus.etcd.write import Writer
 from rostra.errors import Conflict, RostraError
+from rostra.etcd import wire_pb2
 
 log = logging.getLogger("rostra.consensus")
 
@@ -33,19 +38,29 @@ DUPLICATE_S: Final = 10.0
 ABSTAINS_S: Final = 3.0
 """A leader that has resigned does not stand for election for this long."""
 LEAVE_S: Final = 0.5
+REFUSED_S: Final = 1.0
+"""Pause after etcd has refused the user. Each login costs etcd a password hash."""
 
 
 class Office:
     """Keeps the lease while ``run`` is running. ``may_stand``: whether this server is fit to lead now."""
 
     def __init__(
-        self, own: Server, follower: Follower, writer: Writer, access: Access, may_stand: Callable[[], bool], rng: random.Random
+        self,
+        own: Server,
+        follower: Follower,
+        writer: Writer,
+        access: Access,
+        entrance: Entrance,
+        may_stand: Callable[[], bool],
+        rng: random.Random,
     ) -> None:
         self.own = own
         self._follower = follower
         self._state = follower.state
         self._writer = writer
         self._access = access
+        self._entrance = entrance
         self._may_stand = may_stand
         self._back_off = BackOff(rng)
         self._lease = 0
@@ -72,21 +87,45 @@ class Office:
             while True:
                 try:
                     await self._follower.caught_up()
+                    await self._wait_at_entrance()
                     self._lease = await self._access.lease_grant(LEASE_S)
-                    if not self._is_removed:
-                        await self._register()
-                    self._problem = ""
-                    async with asyncio.TaskGroup() as tasks:
-                        standing = tasks.create_task(self._stand_when_vacant(), name="etcd: elections")
-                        await self._keep()
-                        standing.cancel()
+                    present = [] if self._is_removed else await self._register()
+                    self._problem = self._access.refusal = ""
+                    if self._state.is_admitted or not present or self._entrance.has_met(present):
+                        self._admit()
+                        await self._hold()
+                    await self._leave()
                 except Conflict:
                     raise
                 except RostraError as error:
                     self._report("no lease from etcd", error)
+                    if isinstance(error, OutOfSpace):
+                        self._admit()  # the log can still be read
+                    elif isinstance(error, Forbidden):
+                        await asyncio.sleep(REFUSED_S)
                 await asyncio.sleep(self._back_off.next_delay_s())
         finally:
             await self._leave()
+
+    async def _wait_at_entrance(self) -> None:
+        """Returns when this server is admitted, or the log has no other server. Then only ``_register`` shows that it is the first."""
+        state, entrance = self._state, self._entrance
+        while not state.is_admitted and not entrance.is_open:
+            await entrance.changes_within(KEEP_ALIVE_S)
+            await self._follower.read_to_end(LEASE_S)  # nothing else shows whether etcd answers
+        if self.own.node_id in state.servers or entrance.has_met(state.servers.values()):
+            self._admit()
+
+    def _admit(self) -> None:
+        self._state.is_admitted = True
+        self._follower.on_change()
+
+    async def _hold(self) -> None:
+        """Returns when the lease has ended, or must be given up."""
+        async with asyncio.TaskGroup() as tasks:
+            standing = tasks.create_task(self._stand_when_vacant(), name="etcd: elections")
+            await self._keep()
+            standing.cancel()
 
     def _report(self, message: str, error: RostraError) -> None:
         """Once for each problem, however often it is met."""
@@ -94,22 +133,26 @@ class Office:
             self._problem = str(error)
             log.warning(message, extra={"reason": self._problem})
 
-    async def _register(self) -> None:
-        """Writes the ``server`` key. After a crash, that of the former process is there until its lease ends."""
-        clock, key, value = asyncio.get_running_loop().time, self._state.keys.server(self.own.node_id), encode_record(self.own)
+    async def _register(self) -> list[Server]:
+        """Writes the ``server`` key, and returns the servers that were there before. After a crash, the key of the former process is there
+        until its lease ends."""
+        clock, keys = asyncio.get_running_loop().time, self._state.keys
+        key, servers = keys.server(self.own.node_id), get(keys.servers_start, keys.servers_end)
+        write = put(key, encode_record(self.own), lease=self._lease)
         until, replaced = clock() + DUPLICATE_S, 0
         while True:
-            answer = await self._access.txn(transaction([is_unchanged(key, replaced)], [put(key, value, lease=self._lease)], [get(key)]))
+            answer = await self._access.txn(transaction([is_unchanged(key, replaced)], [servers, write], [servers]))
+            kvs = answer.responses[0].response_range.kvs
+            found, present = [kv for kv in kvs if kv.key == key], _servers_in(kv for kv in kvs if kv.key != key)
             if answer.succeeded:
-                return
-            found = answer.responses[0].response_range.kvs
+                return present
             if not found:
                 replaced = 0
                 continue
             other = decode_record(found[0], Server)
             if other.process == self.own.process:
                 if found[0].lease == self._lease:
-                    return  # an earlier attempt, whose answer was lost
+                    return present  # an earlier attempt, whose answer was lost
                 replaced = found[0].mod_revision  # it would end with a former lease
                 continue
             if clock() > until:
@@ -120,9 +163,11 @@ class Office:
             await asyncio.sleep(KEEP_ALIVE_S)
 
     async def _keep(self) -> None:
-        """Returns when the lease has ended."""
         clock = asyncio.get_running_loop().time
         while True:
+            if reason := self._access.refusal or ("etcd no longer has this server's log" if self._state.is_restored else ""):
+                log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
+                return
             began = clock()
             try:
                 left_s = await self._access.lease_keep_alive(self._lease, within_s=LEASE_S)
@@ -183,7 +228,17 @@ class Office:
     async def _leave(self) -> None:
         """Ends the lease, so that the others need not wait for its end. Nothing is lost if that fails."""
         self._held_until = -math.inf
-        if self._lease:
+        lease, self._lease = self._lease, 0
+        if lease:
             with contextlib.suppress(RostraError, TimeoutError):
                 async with asyncio.timeout(LEAVE_S):
-                    await self._access.lease_revoke(self._lease, within_s=LEAVE_S)
+                    await self._access.lease_revoke(lease, within_s=LEAVE_S)
+
+
+def _servers_in(kvs: Iterable[wire_pb2.KeyValue]) -> list[Server]:
+    """Without strange values, which the follower reports."""
+    servers = []
+    for kv in kvs:
+        with contextlib.suppress(Conflict):
+            servers.append(decode_record(kv, Server))
+    return servers

@@ -19,7 +19,9 @@ from rostra.consensus.etcd.health import Health
 from rostra.consensus.etcd.keys import Keys, Server
 from rostra.consensus.etcd.members import Members
 from rostra.consensus.etcd.membership import EtcdMembership
+from rostra.consensus.etcd.pool import Gossip, Pool
 from rostra.consensus.etcd.state import State
+from rostra.consensus.etcd.troubles import report_troubles
 from rostra.consensus.peers.peers import AddressBook, Peers
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
@@ -34,6 +36,7 @@ log = logging.getLogger("rostra.consensus")
 class EtcdSettings(Struct, frozen=True):
     """- ``prefix``: of all keys; it ends with a slash.
     - ``server_address``: HOST:PORT at which the other servers reach this one.
+    - ``has_join_addresses``: gossip has addresses to join.
     - ``first_index``: where the log begins if there is none yet. A log that takes the place of another one goes on with its indexes.
     - ``compact``: after each snapshot, etcd may forget the history before the last one. This affects every user of the etcd cluster.
     - The others: as in ``ConsensusSettings``.
@@ -48,6 +51,7 @@ class EtcdSettings(Struct, frozen=True):
     trailing_logs: int = 10_240
     primary_grace_s: float = 2.0
     check_command: CheckCommand = accept_any
+    has_join_addresses: bool = False
 
 
 class EtcdRole:
@@ -55,10 +59,13 @@ class EtcdRole:
 
     name = "consensus"
 
-    def __init__(self, identity: Identity, settings: EtcdSettings, members: Members, connector: Connector, rng: random.Random) -> None:
+    def __init__(
+        self, identity: Identity, settings: EtcdSettings, members: Members, gossip: Gossip, connector: Connector, rng: random.Random
+    ) -> None:
         self._identity = identity
         self._members = members
         self._health = Health(members)
+        self._pool = Pool(gossip, identity.datacenter, rng, has_addresses=settings.has_join_addresses)
         own = Server(identity.id, uuid.uuid4().hex, identity.name, settings.server_address, COMMAND_LEVEL)
         state = State(Keys(settings.prefix), PeerId(own.node_id, own.process), COMMAND_LEVEL)
         self._peers = Peers(identity, AddressBook(lambda: state.configuration), lambda: state.id, connector, rng)
@@ -68,6 +75,7 @@ class EtcdRole:
             state,
             members,
             self._peers,
+            self._pool,
             first_index=settings.first_index,
             limits=Limits(
                 snapshot_threshold=settings.snapshot_threshold,
@@ -83,6 +91,7 @@ class EtcdRole:
         )
         membership = EtcdMembership(self.consensus, members, self._peers)
         self.servicer = ConsensusServicer(self.consensus, membership, identity, settings.check_command, self._peers.tickets)
+        self.servicer.contacts = self.consensus.contacts.describe
         self.ticket_check = self._peers.ticket_check
 
     @property
@@ -106,6 +115,8 @@ class EtcdRole:
                 tasks.create_task(self._peers.run(), name="consensus: peers")
                 tasks.create_task(self._succession.run(), name="consensus: progress")
                 tasks.create_task(self._health.run(), name="etcd: health")
+                tasks.create_task(self._pool.run(), name="etcd: servers in gossip")
+                tasks.create_task(report_troubles(self._troubles), name="etcd: troubles")
                 tasks.create_task(self._report_leaders(), name="consensus: report leaders")
                 await consensus.run()
         finally:
@@ -114,6 +125,9 @@ class EtcdRole:
 
     async def stop(self) -> None:
         """Does nothing: ``run`` gives the lease back when it ends."""
+
+    def _troubles(self) -> Mapping[str, str]:
+        return self._health.troubles() | self.consensus.troubles()
 
     async def _report_leaders(self) -> None:
         """Logs each new leader, except this server: its own catalog logs that, when it has taken over the leader's work."""

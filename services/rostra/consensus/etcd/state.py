@@ -61,6 +61,8 @@ class State:
         """Whether the log ends where that in etcd ended at ``revision``. Without that, nothing can be appended."""
         self.is_restored = False
         """Whether etcd was restored from an older backup, and nobody has decided yet what to do."""
+        self.is_admitted = True
+        """Whether this server may use the log. A new one first shows that it is not of another cluster (``entrance``)."""
         self.gaps = 0
         """How often the log has begun anew without a proof that it follows what this server had."""
         self._asked_after: Place | None = None
@@ -71,8 +73,8 @@ class State:
 
     @property
     def cluster_id(self) -> str:
-        """As ``View.cluster_id``. Empty until the first catch-up is complete."""
-        return self.cluster.id if self.cluster is not None and self.log.last is not None else ""
+        """As ``View.cluster_id``. Empty until the first catch-up is complete, and this server is admitted."""
+        return self.cluster.id if self.cluster is not None and self.log.last is not None and self.is_admitted else ""
 
     @property
     def level(self) -> int:

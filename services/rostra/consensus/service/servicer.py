@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import zlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Final
 
 from rostra.common.model.consensus import Committed
@@ -61,6 +61,8 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
         self._membership = membership
         self._identity = identity
         self._check_command = check_command
+        self.contacts: Callable[[], consensus_pb2.ServerContacts | None] = lambda: None
+        """For an engine whose log does not show that the servers reach each other."""
 
     @property
     def _cluster_id(self) -> str:
@@ -270,6 +272,7 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
             command_level=self._engine.command_level,
             ticket_digest=self._tickets.digest_for(request.ticket_for),
             progress=progress_to_proto(self._engine.state_machines.stalls),
+            contacts=self.contacts(),
         )
 
     async def GetConfiguration(

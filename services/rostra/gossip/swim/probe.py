@@ -84,6 +84,8 @@ class Prober(Struct):
     rng: random.Random
     next_probe_at: float
     udp: UdpEvidence = field(default_factory=UdpEvidence)
+    unanswered: int = 0
+    """The last so many probes brought neither an ack nor a nack. While that number rises, this member is cut off."""
     _ring_position: int = 0
     _sequence: int = 0
     _round: _Round | None = None
@@ -130,7 +132,7 @@ class Prober(Struct):
             return Send(relay.requester, (Ack(sequence=relay.sequence),))
         if (current := self._round) is None or current.sequence != message.sequence:
             raise WireError(Reason.STALE, "ack")
-        self._round = None
+        self._round, self.unanswered = None, 0
         self.udp.answer(current.target.name)
         self.awareness.adjust(-1)
         return Acked(current.target, message.payload, now - current.started_at)
@@ -193,6 +195,7 @@ class Prober(Struct):
 
     def _conclude(self, current: _Round, now: float) -> None:
         self._round = None
+        self.unanswered = 0 if current.stream_acked or current.nacks else self.unanswered + 1
         if current.stream_acked:
             self.udp.only_tcp(current.target)
             self.awareness.adjust(-1)

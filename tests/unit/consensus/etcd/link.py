@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from random import Random
 from typing import Any, TypeVar
 
-from rostra.consensus.etcd.failures import OutOfSpace
+from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
 from rostra.etcd import wire_pb2 as wire
 
@@ -42,6 +42,9 @@ class Link:
         self.faults = faults or Faults()
         self.answered_at = -math.inf
         self.cut = False
+        self.refusal = ""
+        self.may_write = True
+        """As for a user whose role was changed. Leases need no right."""
         self.transactions = 0
 
     async def range(self, request: wire.RangeRequest, *, within_s: float = 7.0) -> wire.RangeResponse:
@@ -49,6 +52,10 @@ class Link:
 
     async def txn(self, request: wire.TxnRequest, *, within_s: float = 7.0) -> wire.TxnResponse:
         self.transactions += 1
+        if not self.may_write and not all(each.HasField("request_range") for each in request.success):
+            await self._travel()
+            self.refusal = "etcd refuses: permission denied"
+            raise Forbidden(self.refusal)
         return await self._ask(lambda: self.store.txn(request), within_s)
 
     async def put(self, request: wire.PutRequest, *, within_s: float = 7.0) -> wire.PutResponse:

@@ -9,14 +9,20 @@ from collections.abc import AsyncIterator, Sequence
 from random import Random
 from typing import Any
 
+from rostra.common.model.identity import Identity
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.role_clients.gossip import GossipStatus, Members, PoolStatus
 from rostra.consensus.core.model import EntryKind, PeerId
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.keys import Keys, Server, decode_batch
+from rostra.consensus.etcd.pool import Pool
 from rostra.consensus.etcd.state import State
 from rostra.consensus.service.attachment import Entries, Restore, SnapshotWanted
+from rostra.consensus.service.convert import peer_to_proto
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.proposals import Outcome
 from rostra.errors import NotLeader, RostraError, Unavailable, UnknownOutcome
+from rostra.v1 import consensus_pb2
 
 from .link import Faults, Link
 from .store import Store
@@ -88,8 +94,9 @@ async def _pieces(data: bytes) -> AsyncIterator[bytes]:
 class Streams:
     """The part of ``Peers`` that the engine uses. A stream to a living server is open."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, name: str = "") -> None:
         self._cluster = cluster
+        self._name = name
 
     def keep_open(self, leader: PeerId) -> bool:
         return self._cluster.by_process(leader.store_id) is not None
@@ -98,7 +105,14 @@ class Streams:
         pass
 
     async def ask_status_of(self, peer: PeerId, timeout_s: float) -> Any:
-        raise Unavailable("not asked here")
+        server = self._cluster.by_process(peer.store_id)
+        if server is None:
+            raise Unavailable("connection refused")
+        if (self._name, server.name) in self._cluster.blocked:
+            await asyncio.sleep(timeout_s)
+            raise Unavailable("no answer")
+        await asyncio.sleep(0.001)
+        return consensus_pb2.ConsensusServiceGetStatusResponse(id=peer_to_proto(peer), contacts=server.consensus.contacts.describe())
 
     async def forward(self, leader: PeerId, commands: Sequence[bytes], only_in_term: int, level: int, timeout_s: float) -> list[Outcome]:
         await asyncio.sleep(0.001)
@@ -115,6 +129,39 @@ class Streams:
         return asked.result()
 
 
+class Gossip:
+    """The gossip of one server. It has every running server with the same ``key`` as alive, unless a test names it in ``failed``."""
+
+    def __init__(self, cluster: Cluster, key: str, *, is_joined: bool) -> None:
+        self.key = key
+        self.is_joined = is_joined
+        self.failed: set[str] = set()
+        self.clients = {"alive": 0, "failed": 0}
+        self.unanswered_probes = 0
+        self._cluster = cluster
+        self._members: dict[str, Member] = {}
+
+    def _look(self) -> list[Member]:
+        servers = self._cluster.servers.items()
+        met = {name for name, each in servers if each.gossip.key == self.key and each.gossip.is_joined and self.is_joined}
+        for name in met | self._members.keys():
+            status = MemberStatus.ALIVE if name in met - self.failed else MemberStatus.FAILED
+            self._members[name] = Member(name, name, 8301, {"role": "rostra", "dc": "dc1", "id": name, "port": "8300"}, status, 1)
+        return list(self._members.values())
+
+    async def watch_members(self) -> AsyncIterator[Members]:
+        while True:
+            yield Members(self._look(), self.is_joined)
+            await asyncio.sleep(0.25)
+
+    async def get_status(self, timeout_s: float) -> GossipStatus:
+        servers = self._look()
+        failed = self.clients["failed"] + sum(each.status is MemberStatus.FAILED for each in servers)
+        stats = {"members": len(servers) + sum(self.clients.values()), "failed": failed, "unanswered_probes": self.unanswered_probes}
+        pool = PoolStatus(8301, self.is_joined, False, {name: str(value) for name, value in stats.items()})
+        return GossipStatus(Identity("", "", "dc1", "", ""), "", {"lan": pool})
+
+
 class OneServer:
     """A running server. A killed one leaves its lease behind."""
 
@@ -126,11 +173,13 @@ class OneServer:
         self.machine = Machine()
         self.ended = asyncio.Event()
         limits = Limits(snapshot_threshold=options.pop("snapshot_threshold", 1 << 30), snapshot_interval_s=1.0)
+        self.gossip = Gossip(cluster, options.pop("gossip_key", ""), is_joined=options.pop("is_joined", True))
+        pool = Pool(self.gossip, "dc1", cluster.rng, has_addresses=options.pop("has_addresses", True))
         self.consensus = EtcdConsensus(
-            own, self.state, self.link, Streams(cluster), limits=limits, rng=cluster.rng,
+            own, self.state, self.link, Streams(cluster, name), pool, limits=limits, rng=cluster.rng,
             **{"first_index": 1, "trailing": 10, "compact": False, **options},
         )  # fmt: skip
-        self._tasks = [asyncio.ensure_future(self.consensus.run()), asyncio.ensure_future(self.machine.run(self.consensus))]
+        self._tasks = [asyncio.ensure_future(work) for work in (self.consensus.run(), self.machine.run(self.consensus), pool.run())]
 
     @property
     def failure(self) -> BaseException | None:
@@ -156,6 +205,8 @@ class Cluster:
         self.store = Store(asyncio.get_running_loop().time)
         self.options = options
         self.servers: dict[str, OneServer] = {}
+        self.blocked: set[tuple[str, str]] = set()
+        """Calls from the first server to the server port of the second one are lost."""
         self._started = 0
 
     async def __aenter__(self) -> Cluster:

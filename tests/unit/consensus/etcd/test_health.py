@@ -22,6 +22,7 @@ class Cluster:
     """Members that answer what they are told to, or nothing."""
 
     answered_at = -math.inf
+    is_full = False
 
     def __init__(self, **answers: StatusResponse | Forbidden | None) -> None:
         self.answers: Mapping[str, StatusResponse | Forbidden | None] = answers

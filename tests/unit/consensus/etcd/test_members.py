@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import random
 import socket
 from collections.abc import Awaitable, Callable, Mapping
@@ -159,3 +160,30 @@ async def test_a_watch_that_hangs_as_it_begins_ends_like_a_broken_one_unless_its
         with pytest.raises(error):
             await beginning
         await one.close()
+
+
+@in_virtual_time
+async def test_an_attempt_that_fails_while_the_call_ends_leaves_no_traceback(caplog: pytest.LogCaptureFixture) -> None:
+    ends = asyncio.Event()
+
+    async def fails_then() -> PutResponse:
+        await ends.wait()
+        return await fails(*LOST)()
+
+    async def succeeds_then() -> PutResponse:
+        ends.set()
+        await asyncio.sleep(0)
+        return PutResponse()
+
+    for _ in range(20):  # the order of a set of tasks is not known
+        ends.clear()
+        await members(a=fails_then, b=succeeds_then).put(PutRequest())
+    ends.clear()
+    call = asyncio.ensure_future(members(a=fails_then).put(PutRequest()))
+    await asyncio.sleep(0.1)
+    ends.set()
+    call.cancel()
+    await asyncio.wait([call])
+    del call
+    gc.collect()
+    assert "never retrieved" not in caplog.text

@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
+from rostra.consensus.etcd.pool import DEAF_PROBES
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.membership import Membership, Node, NodeState
@@ -235,3 +236,17 @@ class TestForOthers:
             bench.prober.on_indirect_ping(self.request(), SOURCE, 10.0)
         bench.prober.tick(11.0)
         bench.prober.on_indirect_ping(self.request(), SOURCE, 11.0)
+
+
+@pytest.mark.parametrize("peers", [1, 2, 3, 4, 50])
+def test_a_member_that_is_cut_off_counts_unanswered_probes_before_it_takes_anybody_for_dead(peers: int) -> None:
+    """A leader on etcd relies on this."""
+    bench, now = Bench(peers), 0.0
+    while bench.prober.unanswered < DEAF_PROBES:
+        assert not any(node.state.is_gone for node in bench.membership.nodes.values())
+        outputs = bench.prober.tick(now)
+        bench.membership.expire(now)
+        now += 0.125
+    (probe,) = outputs
+    bench.prober.on_ack(Ack(sequence=probe.messages[0].sequence), now)
+    assert bench.prober.unanswered == 0

@@ -1,0 +1,102 @@
+"""What the gossip of this node shows of the other servers."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import random
+from collections.abc import AsyncIterator, Collection
+from typing import Final, Protocol
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.servers import is_server, server_address
+from rostra.common.role_clients.gossip import LAN, GossipStatus, MemberEvent, Members
+from rostra.common.rpc.back_off import BackOff
+from rostra.errors import RostraError
+
+DEAF_PROBES: Final = 2
+"""Gossip that is cut off has made so many probes before it takes the first member for failed."""
+
+
+class Gossip(Protocol):
+    """The part of the gossip client that is needed here."""
+
+    def watch_members(self) -> AsyncIterator[MemberEvent]: ...
+
+    async def get_status(self, timeout_s: float) -> GossipStatus: ...
+
+
+class Sight(Struct, frozen=True):
+    """The LAN pool, as this node sees it."""
+
+    alive: Collection[str] = ()
+    """The node IDs of the living servers."""
+    left: Collection[str] = ()
+    """The node IDs of the servers that have left the pool. Such a server holds its lease until it has stopped."""
+    met: Collection[str] = ()
+    """The node IDs and the addresses of all servers that were in the pool, also of failed ones."""
+    is_deaf: bool = False
+    """No member answers the probes of this node. So it will soon take all of them for failed."""
+    has_most: bool = False
+    """More members are alive than failed."""
+    is_joining: bool = False
+    """This node has addresses to join, and none has answered yet."""
+
+
+class Pool:
+    """Follows gossip while ``run`` is running. While gossip does not answer, what it showed last stays."""
+
+    def __init__(self, gossip: Gossip, datacenter: str, rng: random.Random, *, has_addresses: bool) -> None:
+        self.changed = asyncio.Event()
+        """Set when a server has changed."""
+        self.sight = Sight(is_joining=has_addresses)
+        self._gossip = gossip
+        self._datacenter = datacenter
+        self._has_addresses = has_addresses
+        self._back_off = BackOff(rng)
+        self._servers: dict[str, Member] = {}
+
+    async def refresh(self, timeout_s: float) -> None:
+        """Asks gossip for the part of ``sight`` that is in no event."""
+        with contextlib.suppress(RostraError):
+            if (pool := (await self._gossip.get_status(timeout_s)).pools.get(LAN)) is not None:
+                self.sight = replace(
+                    self.sight,
+                    is_deaf=int(pool.stats.get("unanswered_probes", 0)) >= DEAF_PROBES,
+                    has_most=2 * int(pool.stats.get("failed", 0)) < int(pool.stats.get("members", 0)) - int(pool.stats.get("left", 0)),
+                    is_joining=self._has_addresses and not pool.settled,
+                )
+
+    async def run(self) -> None:
+        """Runs until cancelled."""
+        while True:
+            with contextlib.suppress(RostraError):
+                async for event in self._gossip.watch_members():
+                    self._back_off.reset()
+                    self._take(event)
+            await asyncio.sleep(self._back_off.next_delay_s())
+
+    def _take(self, event: MemberEvent) -> None:
+        if isinstance(event, Members):
+            self._servers = {member.name: member for member in event.members if self._counts(member)}
+        elif not isinstance(event, MemberChange):
+            return
+        elif event.kind is not MemberChangeKind.REAPED and self._counts(event.member):
+            self._servers[event.member.name] = event.member
+        elif self._servers.pop(event.member.name, None) is None:
+            return
+        servers = self._servers.values()
+        self.sight = replace(
+            self.sight,
+            alive={each.tags.get("id", "") for each in servers if each.status in (MemberStatus.ALIVE, MemberStatus.LEAVING)},
+            left={each.tags.get("id", "") for each in servers if each.status is MemberStatus.LEFT},
+            met={name for each in servers for name in (each.tags.get("id", ""), server_address(each))},
+        )
+        self.changed.set()
+
+    def _counts(self, member: Member) -> bool:
+        """A member that is known only from the catalog may be of any cluster that has written to this log."""
+        return is_server(member.tags, self._datacenter) and not member.is_recalled
