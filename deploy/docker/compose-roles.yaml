@@ -1,6 +1,6 @@
 # A secure server as six containers, one for each role: docker compose -f deploy/docker/compose-roles.yaml up --build --detach
 # The console and HTTP are on 127.0.0.1:8500, gRPC on 8502 and DNS on 8600. deploy/README.md says how to get the token.
-# The roles meet at the unix sockets in the volume they share. Those that other nodes connect to share gossip's network.
+# The roles meet at the unix sockets in the volume they share. Those that other nodes connect to share one network.
 name: rostra-roles
 
 x-confined: &confined
@@ -15,7 +15,7 @@ x-role: &role
   <<: *confined
   depends_on:
     init: {condition: service_completed_successfully}
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 30s
   volumes: ["node:/var/lib/rostra", "server-secrets:/secrets/servers:ro"]
 
@@ -41,17 +41,26 @@ services:
         [ -e admin/cluster.json ] || rostra init admin > /dev/null
         cp -u admin/cluster.json servers
     volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers"]
+  # Owns that network, and does nothing else. A role that owned it would get a new one at each restart, without the other two.
+  network:
+    <<: *confined
+    depends_on:
+      init: {condition: service_completed_successfully}
+    restart: unless-stopped
+    hostname: node-1
+    healthcheck: {disable: true}
+    entrypoint: [sh, -c, "trap exit TERM; sleep infinity & wait"]
   gossip:
     <<: *role
-    hostname: node-1
+    network_mode: service:network
     command: [gossip, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9107"]
   consensus:
     <<: *role
-    network_mode: service:gossip
+    network_mode: service:network
     command: [consensus, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9108"]
   catalog:
     <<: *role
-    network_mode: service:gossip
+    network_mode: service:network
     command: [catalog, *secrets, *alone, *name, *data, -bind=0.0.0.0, "-metrics-addr=0.0.0.0:9109"]
   local:
     <<: *role

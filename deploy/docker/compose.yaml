@@ -14,7 +14,7 @@ x-agent: &agent
   <<: *confined
   depends_on:
     init: {condition: service_completed_successfully}
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 90s
   networks: [rostra]
 

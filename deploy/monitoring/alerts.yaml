@@ -36,7 +36,7 @@ groups:
           runbook: docs/guides/operate/monitoring.md#rostrarolenotready
 
       - alert: RostraTrouble
-        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind!~"name_taken|no_member|other_cluster|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind!~"unsynced|stale_views|port_closed|name_taken|no_member|other_cluster|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -44,7 +44,7 @@ groups:
           runbook: docs/guides/operate/monitoring.md#rostratrouble
 
       - alert: RostraCriticalTrouble
-        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind=~"name_taken|no_member|other_cluster|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
+        expr: max by (job, instance, kind) (rostra_trouble{job=~"rostra.*", kind=~"unsynced|stale_views|port_closed|name_taken|no_member|other_cluster|address_lost|not_applying|etcd_full|etcd_refuses|etcd_restored|etcd_silent|cut_off|copies_stale"}) == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -68,6 +68,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }} stops if one more server fails."
           runbook: docs/guides/operate/monitoring.md#rostranoservermayfail
+
+      - alert: RostraServersMissing
+        expr: rostra_autopilot_missing_voters_count{job=~"rostra.*"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has fewer servers than it expects. Missing: {{ $value }}."
+          runbook: docs/guides/operate/monitoring.md#rostraserversmissing
 
       - alert: RostraServerUnhealthy
         expr: |

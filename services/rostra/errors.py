@@ -18,6 +18,7 @@
     │   ├── NoPath            no server of the datacenter can be reached from here
     │   ├── AddressTaken      another process already listens on the address
     │   ├── NotReady          this role is starting, stopping, or has not caught up yet
+    │   ├── Refused           the log takes no writes until an operator acts; nothing was done
     │   └── UnknownOutcome    a write was sent, but its outcome was not known in time
     ├── Resync                a stream cannot resume: take a new snapshot
     ├── Timeout               the caller's deadline passed
@@ -30,8 +31,12 @@ and ends the process. ``rostra.common.rpc.status`` has the table that maps each 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Final
 
 from rostra.hidden import without_credentials
+
+FOR_CLIENTS: Final = "rpc error getting client: "
+"""The beginning of some errors, which only clients of Consul need."""
 
 
 class RostraError(Exception):
@@ -107,7 +112,7 @@ class NotServed(NoLeader):
     of this text, and try again. Between processes it is a ``NoLeader`` with this text, which every version understands."""
 
     def __init__(self, cause: str) -> None:
-        super().__init__(f"rpc error getting client: {cause}")
+        super().__init__(f"{FOR_CLIENTS}{cause}")
 
 
 class NotConnected(Unavailable):
@@ -140,6 +145,11 @@ class AddressTaken(Unavailable):
 
 class NotReady(Unavailable):
     """The role is starting, stopping, or has not caught up yet."""
+
+
+class Refused(Unavailable):
+    """The store of the log refuses the write, and nothing was done. It says the same to every server until an operator changes the cause,
+    so the write is not repeated."""
 
 
 class UnknownOutcome(Unavailable):

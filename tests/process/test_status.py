@@ -78,7 +78,7 @@ def test_it_leads_through_the_forgotten_steps_of_access_control(tmp_path: Path) 
             assert f"acl token create {flag.replace('=', ' ')}, then rostra acl set-agent-token {slot}" in advice
             token = json.loads(node.cli("acl", "token", "create", flag, "-format=json"))
             node.cli("acl", "set-agent-token", slot, token["SecretID"])
-        wait_for(node, "access", "warning", "that the servers refuse: 1.", ROOT)
+        wait_for(node, "sync", "critical", "Entries that wait: 1. The last error: Permission denied", ROOT)
         node.cli("acl", "set-agent-token", "config_file_service_registration", ROOT)
         eventually(lambda: command(node, "status", token=ROOT)[0] == 0, NAMED_S)
         assert {verdict["state"] for verdict in verdicts(node).values()} == {"unknown"}
@@ -95,7 +95,7 @@ def test_a_node_that_reaches_no_server_is_not_well(tmp_path: Path, flags: tuple[
     node = Deployment(tmp_path, "n1", ports, {"agent": ["agent", "-node=n1", "-bind=127.0.0.1", "-data-dir=data", *flags, *ports.flags()]})
     try:
         node.start_one("agent")
-        wait_for(node, "servers", "critical", "This node reaches no")
+        assert "may not see" not in str(wait_for(node, "servers", "critical", "This node reaches no server")), "no token was checked"
         found = wait_for(node, "servers", "critical", "This node reaches no server", RECOVERY)
         assert "rostra join" in found["servers"]["advice"]
         assert found["access"]["state"] == "unknown"

@@ -119,6 +119,9 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
     services = dict(documents(file)[0]["services"])
     assert [name for name, service in services.items() if "build" in service] == ["init"]
     del services["init"]
+    assert {service["restart"] for service in services.values()} == {"unless-stopped"}, "a clean exit at a restart of Docker is no failure"
+    assert {service.get("network_mode", "service:network") for service in services.values()} == {"service:network"}
+    assert not {"command", "volumes"} & services.pop("network", {}).keys(), "the owner of a shared network runs no role"
     for name, service in services.items():
         flag, volume = ("-invite-file=", "client-secrets") if name == "client" else ("-init-from=", "server-secrets")
         assert any(word.startswith(flag) for word in service["command"]), name
@@ -131,6 +134,7 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
 def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file: Path, tmp_path: Path) -> None:
     services = dict(documents(file)[0]["services"])
     init = services.pop("init")
+    services.pop("network", None)
     for mount in init["volumes"]:
         (tmp_path / Path(mount.partition(":")[2]).name).mkdir()
     script = f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n' + init["command"][0].replace("/secrets", str(tmp_path))

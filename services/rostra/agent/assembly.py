@@ -22,6 +22,7 @@ if TYPE_CHECKING:  # a process without views does not import them
     from rostra.agent.tokens import AgentTokens
     from rostra.agent.upstream.datacenters import DatacenterViews
     from rostra.agent.upstream.members import ServersByGossip
+    from rostra.agent.vitals import Measure
     from rostra.agent.wiring import Wiring
     from rostra.common.model.consensus import NearLog
     from rostra.common.model.identity import Identity
@@ -56,6 +57,8 @@ class Assembly(Struct):
     value_bytes: int = 0
     """``limits.kv_max_value_size``, as the last reload has set it."""
     parts: list[Role] = field(default_factory=list)
+    measures: dict[str, Measure] = field(default_factory=dict)
+    """What ``rostra.agent.vitals`` judges, by the kind of trouble."""
     first_tags: Mapping[str, str] = {}
     """Further tags with which this node joins the LAN pool."""
     near_log: NearLog | None = None

@@ -103,6 +103,9 @@ AUTOPILOT: Final = ConsulMetrics(
     }
 )
 """What the leader knows about the servers, under Consul's names."""
+MISSING_VOTERS: Final = Gauge(
+    "rostra_autopilot_missing_voters_count", "Voters that the cluster expects and does not have; NaN on a server that does not lead"
+)
 
 WRITES: Final = ConsulMetrics(
     {
@@ -166,8 +169,9 @@ def write_applied(command: Command, seconds: float) -> None:
         WRITES.observe(name, seconds)
 
 
-def show_autopilot(state: AutopilotState | None) -> None:
+def show_autopilot(state: AutopilotState | None, in_gossip: Iterable[Member] = ()) -> None:
     """Shows the health of the servers. None: this server does not know it."""
+    MISSING_VOTERS.set(math.nan if state is None else max(0, state.expected_voters(in_gossip) - sum(each.voter for each in state.servers)))
     AUTOPILOT.set("autopilot.healthy", math.nan if state is None else state.healthy * 1.0)
     AUTOPILOT.set("autopilot.failure_tolerance", math.nan if state is None else state.failure_tolerance)
 

@@ -212,7 +212,7 @@ class Hub:
         since = self._watch_driver.fresh_until
         if self._loop.time() <= since:
             return None
-        return Lag(since, f"A read would fail with: {self.no_leader_error()}.")
+        return Lag(since, f"The last error: {self.no_leader_error()}.")
 
     def stats(self) -> Mapping[str, Mapping[str, str]]:
         """Returns the figures for ``rostra info``."""

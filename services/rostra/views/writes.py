@@ -23,6 +23,7 @@ from rostra.errors import (
     NotConnected,
     NotLeader,
     NotReady,
+    Refused,
     RostraError,
     Timeout,
     Unavailable,
@@ -64,11 +65,14 @@ class PendingWrite(Struct, Generic[P, T], eq=False):
     uncertain: bool = False
     sequence: int = 0
     timeout_s: float = 0.0
+    cause: str = ""
+    """The last error of a server that says why the write was not done."""
 
     def timeout_error(self) -> RostraError:
         """Returns the error for a write whose time is up."""
         if self.uncertain or self.state is WriteState.IN_FLIGHT:
-            return UnknownOutcome("the write was sent, but no result arrived in time; it may or may not have been applied")
+            cause = f" (the last answer: {self.cause})" if self.cause else ""
+            return UnknownOutcome(f"the write was sent, but no result arrived in time; it may or may not have been applied{cause}")
         return NoLeader()
 
 
@@ -131,9 +135,12 @@ class Writes(Generic[P, T]):
         if write is None:
             return None
         error = result.error
-        not_done = isinstance(error, NOT_DONE) or (isinstance(error, Busy) and write.uncertain)
-        if not_done or isinstance(error, (Unavailable, Timeout)):
+        is_final = isinstance(error, (Busy, Refused)) and not write.uncertain
+        not_done = isinstance(error, (*NOT_DONE, Busy, Refused))
+        if not is_final and (not_done or isinstance(error, (Unavailable, Timeout))):
             write.uncertain |= not not_done
+            if not isinstance(error, (NotLeader, UnknownOutcome, Timeout)):
+                write.cause = str(error)
             self._queue_again([write])
             return write
         write.state = WriteState.FORGOTTEN

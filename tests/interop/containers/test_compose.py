@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.skipif(not IS_FULL, reason="builds the image: needs TE
 
 API = "http://127.0.0.1:8500"
 AGENTS = {"compose.yaml": 4, "compose-roles.yaml": 6}
-"""The containers that keep running."""
+"""The containers that run rostra."""
 MEMBERS = {"compose.yaml": ["client", "server-1", "server-2", "server-3"], "compose-roles.yaml": ["node-1"]}
 
 
@@ -58,6 +58,11 @@ def containers(machine: Machine) -> list[Any]:
     return list(json.loads(machine.podman("inspect", *ids)))
 
 
+def agents(machine: Machine) -> list[Any]:
+    """Those that run rostra."""
+    return [each for each in containers(machine) if each["Config"]["Labels"]["com.docker.compose.service"] != "network"]
+
+
 def up(machine: Machine, file: Path, *options: str) -> str:
     """Returns the management token, when all containers are healthy and all members are alive."""
     machine.compose(file, "up", "--detach", *options)
@@ -67,7 +72,7 @@ def up(machine: Machine, file: Path, *options: str) -> str:
         return sorted(check["Node"] for check in json.loads(curl(machine, "/v1/health/state/passing", "--fail", token=token)))
 
     eventually(lambda: passing() == MEMBERS[file.name], LIMIT_S, "all members are in the catalog")
-    running = containers(machine)
+    running = agents(machine)
     assert [each["RestartCount"] for each in running] == [0] * AGENTS[file.name]
     for each in running:
         eventually(lambda: machine.podman("healthcheck", "run", each["Id"]) == "", LIMIT_S, f"{each['Name']} is healthy")  # noqa: B023
@@ -88,7 +93,7 @@ def addresses(machine: Machine) -> dict[str, str]:
 
 
 def servers_of(found: dict[str, str]) -> set[str]:
-    return {address for name, address in found.items() if name.startswith(("server-", "gossip"))}
+    return {address for name, address in found.items() if name.startswith(("server-", "network"))}
 
 
 @pytest.mark.parametrize("name", AGENTS)
@@ -104,7 +109,7 @@ def test_a_cluster_is_closed_and_survives_new_addresses(name: str) -> None:
         assert subprocess.run(["curl", "--silent", f"http://{machine.address}:8500/ui/"], check=False).returncode == 7  # refused
         before = addresses(machine)
         eventually(lambda: servers_in_dns(machine) == servers_of(before), LIMIT_S, "DNS has the servers")
-        for each in containers(machine):
+        for each in agents(machine):
             files = machine.podman("exec", each["Id"], "find", "/secrets", "-type", "f")
             assert files == ("/secrets/clients/invite" if "client" in each["Name"] else "/secrets/servers/cluster.json")
 

@@ -21,6 +21,7 @@ LEFT, SOON = "rostra_tls_certificate_expiry_seconds", "rostra_tls_certificate_en
 DISK = "rostra_disk_size_bytes 100; rostra_disk_free_bytes"
 ETCD = "rostra_etcd_database_quota_bytes 100; rostra_etcd_database_bytes"
 ANSWERING = "rostra_etcd_answering_members_count"
+MISSING = "rostra_autopilot_missing_voters_count"
 CHECKS = "rostra_catalog_checks_by_status_count"
 LAG = "rostra_loop_lag_seconds_count 0+100; rostra_loop_lag_seconds_sum"
 REQUESTS = "consul_client_rpc 0+100; consul_client_rpc_failed"
@@ -47,6 +48,7 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         ["consul_autopilot_failure_tolerance 0"],
         ["consul_autopilot_failure_tolerance 1; consul_autopilot_failure_tolerance,instance=b NaN"],
     ),
+    "RostraServersMissing": ([f"{MISSING} 1"], [f"{MISSING} 0; {MISSING},instance=b NaN", f"{MISSING} 0x36 1 1 1 1"]),
     "RostraServerUnhealthy": (
         [f"{LEADS}; consul_autopilot_healthy 0", f"{LEADS}; consul_autopilot_healthy NaN", LEADS],
         [f"{LEADS}; consul_autopilot_healthy,process=catalog 1; consul_autopilot_healthy,instance=b NaN"],

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from rostra.common.role_clients.messages import WriteResult
-from rostra.errors import BadRequest, Busy, NoLeader, UnknownOutcome
+from rostra.common.rpc.status import detail_from_error, error_from_detail
+from rostra.errors import BadRequest, Busy, NoLeader, Refused, UnknownOutcome
 from rostra.views.writes import MAX_BATCH_BYTES, MAX_BATCH_COUNT, Decided, Writes
 
 
@@ -84,6 +85,19 @@ def test_busy_is_told_unless_an_earlier_attempt_may_have_succeeded(writes: Write
     fresh = writes.add("b", 1, "B", 0.0, 7.0)
     writes.take(0.0)
     assert isinstance(writes.result(WriteResult(fresh.sequence, 0, Busy("full"))), Decided)
+
+
+def test_a_refusal_of_the_log_is_told_at_once_unless_an_earlier_attempt_may_have_succeeded(writes: Writes[str, str]) -> None:
+    full = error_from_detail(detail_from_error(Refused("etcd refuses: database space exceeded")))
+    old = writes.add("a", 1, "A", 0.0, 7.0)
+    writes.take(0.0)
+    writes.lost()
+    new = writes.add("b", 1, "B", 0.0, 7.0)
+    writes.take(0.0)
+    assert writes.result(WriteResult(new.sequence, 0, full)) == Decided("B", 0, full)
+    assert writes.result(WriteResult(old.sequence, 0, full)) is old
+    assert isinstance(old.timeout_error(), UnknownOutcome)
+    assert "space exceeded" in str(old.timeout_error())
 
 
 def test_a_forgotten_write_is_not_sent_again(writes: Writes[str, str]) -> None:

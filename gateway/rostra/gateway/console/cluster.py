@@ -13,7 +13,7 @@ from typing import Final
 from rostra.common.durations import format_duration
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotServer, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
-from rostra.common.model.servers import server_address
+from rostra.common.model.servers import are_on_etcd, server_address
 from rostra.gateway.console.messages import Fields
 
 _IN_GOSSIP: Final[Mapping[str, str]] = {
@@ -25,28 +25,33 @@ _IN_GOSSIP: Final[Mapping[str, str]] = {
 _EXPIRED: Final = "its certificate has ended"
 
 
-def by_autopilot(found: AutopilotState, expired: Container[str] = ()) -> Fields:
+def by_autopilot(found: AutopilotState, expired: Container[str] = (), in_gossip: Sequence[Member] = ()) -> Fields:
     """The cluster as its leader sees it. ``expired`` names the servers whose certificate has ended. Autopilot calls them healthy while
-    their old connections last, but they cannot take part in an election."""
+    their old connections last, but they cannot take part in an election. ``in_gossip`` are the servers as gossip knows them."""
     leader = next((server for server in found.servers if server.leader), None)
     last_index = leader.last_index if leader is not None else 0  # of autopilot's leader, this is the commit index
     rows = [_server(server, last_index, found.configuration, is_expired=server.name in expired) for server in found.servers]
     voters = [row for row in rows if row["voter"]]
-    healthy, needed = sum(row["healthy"] for row in voters), _quorum(len(voters))
+    on_etcd, expected = are_on_etcd(in_gossip), found.expected_voters(in_gossip)
+    healthy, needed = sum(row["healthy"] for row in voters), _needed(len(voters), on_etcd=on_etcd)
     can_lose = min(found.failure_tolerance, max(0, healthy - needed))
     if len(voters) == 1:
         text = "There is one server. While it is down, nothing can be written."
     elif can_lose:
         text = f"{can_lose} of {_count(len(voters))} may fail."
     else:
-        text = f"{healthy} of {_count(len(voters))} are well, and {needed} are needed: none may fail."
+        text = f"{healthy} of {_count(len(voters))} are well, and {needed} {'is' if needed == 1 else 'are'} needed: none may fail."
+    if len(voters) < expected:
+        text += f" The cluster expects {expected} servers, and has {len(voters)}."
     return {
-        "state": "passing" if found.healthy and all(row["healthy"] for row in rows) else "warning",
+        "state": "passing" if found.healthy and all(row["healthy"] for row in rows) and len(voters) >= expected else "warning",
         "from_leader": True,
         "can_lose": can_lose,
         "needed": needed,
         "voters": len(voters),
+        "expected_voters": expected,
         "healthy_voters": healthy,
+        "on_etcd": on_etcd,
         "text": text,
         "term": leader.last_term if leader is not None else 0,
         "leader": leader.name if leader is not None else "",
@@ -60,7 +65,8 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
     """The cluster without an answer of its leader. ``is_led``: a leader is known. The numbers that only the leader knows are 0."""
     present = [server for server in servers if server.status is not MemberStatus.LEFT]
     rows = [_member(server, is_expired=server.name in expired) for server in present] if shows_servers else []
-    reasons, needed = _reasons(rows), _quorum(len(present))
+    on_etcd = are_on_etcd(servers)
+    reasons, needed = _reasons(rows), _needed(len(present), on_etcd=on_etcd)
     if not is_led:
         state, text = "critical", "No leader is known here, so nothing can be written."
         if rows:
@@ -74,7 +80,9 @@ def by_gossip(servers: Sequence[Member], expired: Container[str] = (), *, is_led
         "can_lose": 0,
         "needed": needed,
         "voters": len(present),
+        "expected_voters": 0,
         "healthy_voters": 0,
+        "on_etcd": on_etcd,
         "text": text,
         "term": 0,
         "leader": "",
@@ -100,8 +108,9 @@ def _reasons(rows: Sequence[Fields]) -> list[str]:
     return [f"{row['name']}: {row['reason']}" for row in rows if row["reason"]]
 
 
-def _quorum(voters: int) -> int:
-    return voters // 2 + 1
+def _needed(voters: int, *, on_etcd: bool) -> int:
+    """How many servers must be well for a write. etcd has its own quorum."""
+    return 1 if on_etcd else voters // 2 + 1
 
 
 def _count(servers: int) -> str:

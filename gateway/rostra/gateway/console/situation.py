@@ -65,10 +65,14 @@ class Situation(Subject):
         found = await self._ask_leader(datacenter) if may_see else None
         counts, servers, is_led = await self._elsewhere(request, datacenter) if datacenter else self._here(request, members or ())
         expired = expired_servers(servers, time.time())
+        if found is not None:
+            cluster = by_autopilot(found, expired, servers)
+        else:
+            cluster = by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)
         return {
             "index": 1,
             "now_ms": time.time_ns() // 1_000_000,
-            **(by_autopilot(found, expired) if found is not None else by_gossip(servers, expired, is_led=is_led, shows_servers=may_see)),
+            **cluster,
             "members": counts,
             "members_known": bool(datacenter) or members is not None,
             "hidden": hidden,

@@ -18,6 +18,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
 from rostra.errors import PermissionDenied, RostraError, Unavailable
+from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
 from rostra.gateway.console.certificates import certificates
@@ -25,8 +26,8 @@ from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
 from rostra.gateway.console.parameters import invalid
 from rostra.gateway.console.situation import ANSWER_S, Situation, visible
-from rostra.gateway.console.troubles import Sight, of_troubles
-from rostra.gateway.console.verdicts import OwnToken, State, Verdict
+from rostra.gateway.console.troubles import Sight, of_refusal, of_troubles
+from rostra.gateway.console.verdicts import OwnToken, Verdict
 from rostra.gateway.http.request import Request
 from rostra.views.callers import EVERYBODY, UNREACHABLE, Callers
 
@@ -61,7 +62,12 @@ class Status(Subject):
             encrypted = tasks.create_task(self._is_gossip_encrypted(hidden))
             judged = {subject: tasks.create_task(_in_time(judge)) for subject, judge in judges.items()}
         found = {subject: task.result() for subject, task in judged.items()}
-        found |= self._of_troubles(request, processes, members.result(), hidden)
+        for subject, verdict in self._of_troubles(request, processes, members.result(), hidden).items():
+            found[subject] = verdicts.merged(found[subject], verdict) if subject in found else verdict
+        if "agent" in hidden and (refusal := of_refusal(self._backends.processes())) is not None:
+            found["identity"] = refusal
+        if request.rights is UNCHECKED:
+            found = {subject: verdicts.with_unchecked_token(verdict) for subject, verdict in found.items()}
         return {
             "node": settings.node_name,
             "datacenter": settings.datacenter,
@@ -119,13 +125,7 @@ class Status(Subject):
         agent = await _own_token(callers, tokens.for_agent)
         dns = await _own_token(callers, tokens.for_dns) if settings.console.dns_port > 0 else None
         denies = settings.acl_default_policy == "deny"
-        found = verdicts.of_access(settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies)
-        if found.state is not State.PASSING:
-            return found
-        refused = (await self._backends.agent.get_self()).stats.get("agent", {}).get("refused")
-        if refused is None:
-            return verdicts.unanswered("the role local is of an older version")
-        return found if refused == "0" else verdicts.of_refused(refused)
+        return verdicts.of_access(settings.node_name, settings.datacenter, agent, dns, report_only=settings.acl_report_only, denies=denies)
 
     async def _of_disk(self, hidden: Sequence[str]) -> Verdict:
         if "operator" in hidden:

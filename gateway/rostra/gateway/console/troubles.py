@@ -13,15 +13,17 @@ from rostra.common.model.troubles import KINDS, Kind, Trouble, reports_troubles,
 from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict
 
 WELL: Final = {
+    "sync": "No change of this node waits for the log, and its views are fresh.",
     "identity": "No node reports a namesake or a second cluster.",
-    "network": "No node reports a lost address or blocked UDP.",
+    "network": "No node reports a closed port, a lost address or blocked UDP.",
     "clock": "No node reports a wrong clock.",
     "progress": "No server reports that its disk or its catalog hangs.",
 }
-"""By subject, the text if there is no trouble."""
-OPTIONAL: Final = ("sources",)
-"""Subjects that most clusters do not use. They have a verdict only while there is a trouble."""
+"""By subject, the text if there is no trouble. Other subjects have a verdict only while there is one."""
+NO_MEMBER: Final = "no_member"
 NEWER: Final = Kind("progress", False, "It reports a trouble that this version does not know.", "Run rostra status on that node.")
+_SUBJECTS: Final = tuple(dict.fromkeys(kind.subject for kind in KINDS.values()))
+_GOSSIPED: Final = {kind.subject for kind in KINDS.values() if kind.is_gossiped}
 
 
 class Sight(Struct, frozen=True):
@@ -46,9 +48,17 @@ def of_troubles(sight: Sight) -> dict[str, Verdict]:
     older = sum(not reports_troubles(member.tags) for member in living)
     note = f" Nodes of an older version, which report nothing: {older:,}." if older else ""
     verdicts = {
-        subject: _found(sight, subject, own, others) or sight.lack or Verdict(State.PASSING, text + note) for subject, text in WELL.items()
+        subject: sight.lack or Verdict(State.PASSING, text + (note if subject in _GOSSIPED else "")) for subject, text in WELL.items()
     }
-    return verdicts | {subject: found for subject in OPTIONAL if (found := _found(sight, subject, own, others))}
+    return verdicts | {subject: found for subject in _SUBJECTS if (found := _found(sight, subject, own, others))}
+
+
+def of_refusal(processes: Sequence[NodeProcess]) -> Verdict | None:
+    """The verdict ``identity`` for a caller without rights, if the servers refuse this node. No token can be checked at such a node, so
+    everybody is told; but only the fixed words of the kind, without names and paths."""
+    if not any(each.kind == NO_MEMBER for process in processes for each in process.troubles):
+        return None
+    return Verdict(State.CRITICAL, KINDS[NO_MEMBER].text, KINDS[NO_MEMBER].advice)
 
 
 def _found(sight: Sight, subject: str, own: Sequence[Trouble], others: Sequence[tuple[Trouble, str]]) -> Verdict | None:

@@ -15,6 +15,7 @@ from rostra.common.backup.schedule import report_in
 from rostra.common.durations import format_duration
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.errors import FOR_CLIENTS
 from rostra.gateway.console.messages import Fields
 
 MB: Final = 1_000_000
@@ -29,8 +30,11 @@ BACKUP_GRACE_S: Final = 60
 """A backup is overdue after two intervals and this time, which is for clocks that differ."""
 MOST_NAMES: Final = 3
 """Of nodes in one verdict."""
-FOR_CLIENTS: Final = "rpc error getting client: "
-"""The beginning of some errors, which only clients of Consul need."""
+FORBIDDEN: Final = "The token may not see this."
+CHECK_ETCD: Final = (
+    "Check that etcd is healthy, has space, and lets the servers in: etcdctl endpoint status. A server's log names the cause."
+)
+SET_MIN_QUORUM: Final = "rostra operator autopilot set-config -min-quorum"
 
 
 class State(enum.StrEnum):
@@ -54,8 +58,20 @@ def worst(states: Iterable[State]) -> State:
     return max(states, key=list(State).index)
 
 
+def merged(one: Verdict, other: Verdict) -> Verdict:
+    """One verdict for two about the same subject. Good news is dropped beside bad news."""
+    if State.PASSING in (one.state, other.state):
+        return one if other.state is State.PASSING else other
+    return Verdict(worst((one.state, other.state)), f"{one.text} {other.text}", f"{one.advice} {other.advice}")
+
+
 def forbidden(right: str) -> Verdict:
-    return Verdict(State.UNKNOWN, "The token may not see this.", f"Use a token with {right}.")
+    return Verdict(State.UNKNOWN, FORBIDDEN, f"Use a token with {right}.")
+
+
+def with_unchecked_token(verdict: Verdict) -> Verdict:
+    """The verdict for a caller who has no rights only because no server could check the token."""
+    return unanswered("no server has checked the token") if verdict.text == FORBIDDEN else verdict
 
 
 def unanswered(reason: str) -> Verdict:
@@ -71,14 +87,22 @@ def of_servers(cluster: Fields, unreached: str) -> Verdict:
             advice = "Join the cluster: rostra join ADDRESS. If that fails, the log says why: the address, or the gossip key."
         else:
             advice = "Check that a server and its catalog run, that its port can be reached, and this node's certificate."
+            advice += f" {CHECK_ETCD}" if cluster["on_etcd"] else ""
         return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
+        if cluster["on_etcd"]:
+            return Verdict(state, f"{text} The log is on etcd.", CHECK_ETCD)
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
             advice = "Enough servers run. Check that they reach each other's server port, and that none is missing here. Read their logs."
             return Verdict(state, text, advice)
         return Verdict(state, text, "Start the servers that are down. If most are lost for good, follow the guide to recovery.")
     if state is State.WARNING:
-        return Verdict(state, text, "Run rostra status on each server that is not well. Remove a lost one: rostra force-leave NAME.")
+        is_short, steps = cluster["voters"] < cluster["expected_voters"], []
+        if cluster["reasons"] or not is_short:
+            steps.append("Run rostra status on each server that is not well. Remove a lost one: rostra force-leave NAME.")
+        if is_short:
+            steps.append(f"Start or add the missing servers. If fewer are intended: {SET_MIN_QUORUM}={cluster['voters']}.")
+        return Verdict(state, text, " ".join(steps))
     if state is State.UNKNOWN:
         return forbidden("operator:read") if "operator" in cluster["hidden"] else unanswered("the leader does not answer")
     return Verdict(state, text)
@@ -192,12 +216,6 @@ def of_access(node: str, datacenter: str, agent: OwnToken, dns: OwnToken | None,
     if texts:
         return Verdict(State.CRITICAL, " ".join(texts), " ".join(steps))
     return Verdict(State.PASSING, f"On, and the default policy is {'deny' if denies else 'allow'}. The node has the rights that it needs.")
-
-
-def of_refused(count: str) -> Verdict:
-    """For a node whose own tokens are right, but of which the servers refuse ``count`` entries."""
-    advice = "The log names them. Give each service and check a token that may write it, also those in configuration files."
-    return Verdict(State.WARNING, f"Entries of this node that the servers refuse: {count}.", advice)
 
 
 def _finds_instances(permissions: Permissions | None) -> bool:

@@ -11,9 +11,9 @@ from typing import Final, TypeVar
 from rostra.common.access.levels import Resource
 from rostra.common.model.secret import is_secret
 from rostra.common.rpc.caller import CLIENT, TOKEN
-from rostra.errors import NoPath
+from rostra.errors import NoPath, Timeout, Unavailable
 from rostra.gateway.api.base.remote_datacenters import Datacenters, no_path, other_datacenter
-from rostra.gateway.api.base.rights import On, Right
+from rostra.gateway.api.base.rights import UNCHECKED, On, Right
 from rostra.gateway.api.base.route import Route
 from rostra.gateway.http.request import Request
 from rostra.gateway.http.request_token import request_token
@@ -83,6 +83,11 @@ class Guard:
 
         if callers is None:
             return await attempt(EVERYBODY)
+        if route.answers_unchecked:
+            try:
+                await callers.rights(secret)
+            except (Unavailable, Timeout):
+                return await attempt(UNCHECKED)
         return await (callers.while_current(secret, attempt) if route.method == "GET" else attempt(await callers.rights(secret)))
 
     def _callers_for(self, route: Route, request: Request) -> Callers | None:

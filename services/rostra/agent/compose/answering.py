@@ -19,6 +19,7 @@ from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenter
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess, ServersByGossip
 from rostra.agent.upstream.wan_addresses import translating_queries, with_wan_addresses
+from rostra.agent.vitals import lag_of_datacenters
 from rostra.agent.watch_gateway import WatchGateway
 from rostra.common.first_use import made_at_first_use
 from rostra.common.listening import UNIX
@@ -108,8 +109,10 @@ def _build_views(assembly: Assembly) -> None:
         tokens.listen(set_recovery)
     assembly.parts.append(_ViewsPart(hub))
     assembly.control.authorize = CatalogJudge(servers, hub.callers).authorize
-    assembly.datacenters = DatacenterViews(assembly.identity.datacenter, CatalogClient(servers), make_hub)
-    hub.follow_datacenters(assembly.datacenters.take)
+    datacenters = assembly.datacenters = DatacenterViews(assembly.identity.datacenter, CatalogClient(servers), make_hub)
+    hub.follow_datacenters(datacenters.take)
+    assembly.measures["stale_views"] = hub.lag
+    assembly.measures["stale_remote_views"] = lambda: lag_of_datacenters(datacenters.in_use())
     if role != "local":  # there, only watches need them
         assembly.parts.append(assembly.datacenters)
 
@@ -211,6 +214,7 @@ def _build_local(assembly: Assembly) -> None:
         await role.reload(discovery.services, discovery.checks, discard_check_output=discovery.discard_check_output)
 
     assembly.control.reload_local = reload
+    assembly.measures["unsynced"] = role.lag
     assembly.wiring.handlers.add(agent_pb2_grpc.add_AgentServiceServicer_to_server, role.servicer)
     assembly.wiring.handlers.add(event_pb2_grpc.add_EventServiceServicer_to_server, role.event_servicer)
     assembly.parts.append(role)

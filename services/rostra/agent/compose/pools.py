@@ -15,7 +15,7 @@ from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durations import format_duration
 from rostra.common.model.admission import ADMISSION_TAG
 from rostra.common.model.identity import Identity
-from rostra.common.model.servers import CLIENT_ROLE, ROLE_TAG, SERVER_ROLE
+from rostra.common.model.servers import CLIENT_ROLE, ENGINE_TAG, ETCD, EXPECT_TAG, ROLE_TAG, SERVER_ROLE
 from rostra.gossip.belonging import Place
 from rostra.gossip.joining import RetryJoin
 from rostra.gossip.pool import PoolConfig
@@ -53,10 +53,12 @@ def gossip_tags(settings: Settings, identity: Identity) -> dict[str, str]:
             from rostra.agent.admission.keys import NodeKeys
 
             tags[ADMISSION_TAG] = f"{settings.ports.admission}:{NodeKeys(settings).authority_name()}"
+        if settings.etcd.is_on:
+            tags[ENGINE_TAG] = ETCD
         if settings.server.bootstrap:
             tags["bootstrap"] = "1"
         elif settings.server.bootstrap_expect > 1:
-            tags["expect"] = str(settings.server.bootstrap_expect)
+            tags[EXPECT_TAG] = str(settings.server.bootstrap_expect)
     if settings.acl.enabled and not settings.acl.report_only:
         tags[NODE_TAG] = "1"
     if settings.join.advertise_reconnect_timeout_s:

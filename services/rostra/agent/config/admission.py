@@ -67,7 +67,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         diagnostics.problem(merged.origin("init"), NO_INIT_ON_ETCD)
     fixed = _fixed(papers, invite, folder)
     if on_etcd:
-        del fixed["bootstrap"], fixed["bootstrap_expect"]  # ``settle_etcd`` warns that they have no effect
+        del fixed["bootstrap"], fixed["bootstrap_expect"]  # no election waits for them
     elif (asked[:1] == ["init_from"] and not values["init"]) or (papers is not None and papers.first_tokens.management):
         del fixed["bootstrap_expect"]
     for path, value in fixed.items():

@@ -13,10 +13,8 @@ PORT: Final = 2379
 TOGETHER: Final = (("cert_file", "key_file"), ("user", "password_file"))
 ONLY_RAFT: Final = (
     "bootstrap",
-    "bootstrap_expect",
     "performance.raft_multiplier",
     "autopilot.cleanup_dead_servers",
-    "autopilot.min_quorum",
     "autopilot.server_stabilization_time",
 )
 """Settings of the built-in Raft. The log on etcd has no members to choose, and etcd has timeouts of its own."""

@@ -284,7 +284,7 @@ class Autopilot:
         leaving = self._departures.look(configuration, servers, now)
         overdue = self._overdue(configuration, listed, now)
         leads = self._leadership.current.is_leader
-        metrics.show_autopilot(self._report(configuration, servers) if leads else None)
+        metrics.show_autopilot(self._report(configuration, servers) if leads else None, listed)
         if not leads:
             self._health.forget()
         if not leads or not self._members.is_current:

@@ -28,7 +28,7 @@ COLOURS: Final = {
 SERVICES: Final = ("Service", "State", "Version", "PID", "Address")
 HEADINGS: Final = {"passing": "is well", "unknown": "may be well, but not everything is known"}
 NO_SERVER: Final = "no server answers"
-"""A part of the refusal of an agent that cannot look the token up."""
+"""A part of the refusal of an agent before version 0.5 that cannot look the token up."""
 UNKNOWN_PATH: Final = (404, 501)
 
 Status = Mapping[str, Any]
@@ -39,8 +39,9 @@ def run(arguments: Sequence[str]) -> int:
         "status",
         """
         Shows whether a node is well, and if not, what to do: the servers and how many may fail, the services of the node (gossip,
-        consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, and what the nodes
-        report: a namesake, a second cluster, a lost address, blocked UDP, a wrong clock, a server that hangs.
+        consensus, catalog, local, dns, gateway), certificates, access control, the disk, backups, whether the node's changes reach the
+        log and its views are fresh, and what the nodes report: a namesake, a second cluster, a closed port, a lost address, blocked
+        UDP, a wrong clock, a server that hangs.
 
             rostra status
 

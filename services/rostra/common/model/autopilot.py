@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
+
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.servers import EXPECT_TAG
 
 
 class AutopilotConfiguration(Struct, frozen=True):
@@ -56,3 +59,10 @@ class AutopilotState(Struct, frozen=True):
     def healthy(self) -> bool:
         """Whether there are servers, and all are healthy."""
         return bool(self.servers) and all(server.healthy for server in self.servers)
+
+    def expected_voters(self, in_gossip: Iterable[Member]) -> int:
+        """How many voters the cluster should have: ``min_quorum`` if it is set, else the largest ``bootstrap_expect`` of the living servers
+        of this cluster; 0: nobody has said. ``min_quorum`` comes first, because it can be changed without a restart."""
+        own = {server.id for server in self.servers}
+        tags = (each.tags.get(EXPECT_TAG, "") for each in in_gossip if each.status is MemberStatus.ALIVE and each.tags.get("id") in own)
+        return self.configuration.min_quorum or max((int(tag) for tag in tags if tag.isdecimal() and len(tag) < 10), default=0)

@@ -5,7 +5,7 @@ The tags differ from Consul's. So a real Consul agent never uses a rostra server
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -19,6 +19,11 @@ SERVER_ROLE: Final = "rostra"
 CLIENT_ROLE: Final = "rostra-client"
 CLUSTER_TAG: Final = "cluster"
 """The cluster that a member of the LAN pool belongs to. It is empty on a server that does not know yet. Versions before 0.4 lack it."""
+EXPECT_TAG: Final = "expect"
+"""The ``bootstrap_expect`` of a server, if that is more than 1."""
+ENGINE_TAG: Final = "engine"
+"""``engine=etcd`` on a server whose log is on etcd. Versions before 0.5 lack it."""
+ETCD: Final = "etcd"
 
 
 class Datacenter(Struct, frozen=True):
@@ -36,6 +41,11 @@ def cluster_tag(cluster_id: str) -> str:
 def may_belong_to(tags: Mapping[str, str], cluster: str) -> bool:
     """Whether a member with these tags can be of the cluster with this tag. An empty ``cluster`` is not known."""
     return not cluster or tags.get(CLUSTER_TAG, "") in ("", cluster)
+
+
+def are_on_etcd(servers: Iterable[Member]) -> bool:
+    """Whether these servers of one cluster keep the log on etcd."""
+    return any(server.tags.get(ENGINE_TAG) == ETCD for server in servers if server.status is not MemberStatus.LEFT)
 
 
 def server_address(member: Member) -> str:

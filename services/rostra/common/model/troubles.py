@@ -26,9 +26,38 @@ class Kind(Struct, frozen=True):
     is_critical: bool
     text: str
     advice: str
+    is_gossiped: bool = True
+    """False if an outage of the servers gives it to every node at once: thousands of new tags would only add to that outage."""
 
 
 KINDS: Final[Mapping[str, Kind]] = {
+    "unsynced": Kind(
+        "sync",
+        True,
+        "Changes of this node's services or checks do not reach the log, so other nodes answer with an old state of them.",
+        "Mend what the last error or another verdict names. If an entry is refused, give it a token that may write it. The log has more.",
+        is_gossiped=False,
+    ),
+    "stale_views": Kind(
+        "sync",
+        True,
+        "No server confirms that this node's views of the catalog are up to date, so DNS and stale reads may give old answers.",
+        "Mend what the error or another verdict names. Otherwise check the way to the servers, and read the log.",
+        is_gossiped=False,
+    ),
+    "stale_remote_views": Kind(
+        "sync",
+        False,
+        "No server of another datacenter confirms that this node's views of it are up to date, so answers about it may be old.",
+        "Run rostra status in that datacenter, and check that the servers of both reach each other.",
+        is_gossiped=False,
+    ),
+    "port_closed": Kind(
+        "network",
+        True,
+        "A port that a process of the node has opened can no longer be reached.",
+        "Restart that process. If it shares the network of another container, restart it after that one.",
+    ),
     "name_taken": Kind(
         "identity",
         True,
@@ -152,6 +181,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         "Correct its labels, annotations or ports. The agent's log has every reason.",
     ),
 }
+_NOT_GOSSIPED: Final = frozenset(name for name, kind in KINDS.items() if not kind.is_gossiped)
 
 
 class Trouble(Struct, frozen=True, order=True):
@@ -165,7 +195,7 @@ class Trouble(Struct, frozen=True, order=True):
 
 def trouble_tag(troubles: Iterable[Trouble]) -> str:
     """The value of the tag. If it would be too long, it has only the kinds, as many as fit, the critical ones first."""
-    found = sorted({(each.kind, each.about) for each in troubles})
+    found = sorted({(each.kind, each.about) for each in troubles if each.kind not in _NOT_GOSSIPED})
     value = ",".join(f"{kind}:{quote(about, safe='')}" if about else kind for kind, about in found)
     if len(value) <= MAX_TAG_CHARACTERS:
         return value

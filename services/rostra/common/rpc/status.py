@@ -124,7 +124,7 @@ def error_from_detail(detail: common_pb2.ErrorDetail) -> errors.RostraError:
             return errors.NoServers(detail.tried)
         case "Timeout" if detail.message == "Deadline Exceeded":  # an older server passes gRPC's text on
             return errors.Timeout(NO_ANSWER)
-        case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
+        case "PermissionDenied" | "NotFound" | "NoPath" | "NotReady" | "Refused" | "UnknownOutcome" | "Resync" | "Timeout" | "Unsupported":
             kind: type[errors.RostraError] = getattr(errors, detail.kind)
             return kind(detail.message)
         case _:

@@ -119,7 +119,8 @@ def test_on_etcd_a_server_needs_no_other_and_init_is_refused(loaded: Load, probl
     assert "run rostra init" in problems(f"-data-dir={tmp_path}", "-server", "-init", *ON_ETCD)[0]
     found = loaded(admitted(tmp_path, is_first=False), *ON_ETCD)
     assert (found.settings.etcd.is_on, found.settings.server.voters_expected, found.warnings) == (True, 1, ())
-    assert "bootstrap_expect: no effect" in loaded(f"-data-dir={tmp_path}", *ON_ETCD, "-bootstrap-expect=3").warnings[0]
+    server = loaded(f"-data-dir={tmp_path}", *ON_ETCD, "-bootstrap-expect=3").settings.server
+    assert (server.bootstrap_expect, server.voters_expected) == (3, 1), "the status expects three, and no election waits for them"
 
 
 @pytest.mark.parametrize("role", [None, "gossip", "consensus"])

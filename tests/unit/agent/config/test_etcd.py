@@ -64,7 +64,7 @@ def test_a_mistake_is_named(arguments: Sequence[str], message: str, problems: Ca
 def test_settings_of_raft_are_named_once(loaded: Callable[..., Loaded]) -> None:
     warnings = loaded(*ON_ETCD, "-bootstrap-expect=3", "-hcl=performance { raft_multiplier = 1 }").warnings
     (warning,) = [each for each in warnings if "no effect" in each]
-    assert warning == "-consensus-engine: bootstrap_expect, performance.raft_multiplier: no effect, because the log is on etcd"
+    assert warning == "-consensus-engine: performance.raft_multiplier: no effect, because the log is on etcd"
 
 
 def test_a_client_may_have_the_same_file(loaded: Callable[..., Loaded]) -> None:

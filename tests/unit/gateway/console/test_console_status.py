@@ -8,13 +8,14 @@ from msgspec.structs import replace
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions, Policy
 from rostra.common.access.rules import Rule
+from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.errors import Unavailable
 from rostra.gateway.console import lists, status, verdicts
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
-from rostra.gateway.console.verdicts import MB, OwnToken
+from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
 from tests.support.virtual_time import in_virtual_time
 
 from .test_console_cluster import member, server, state, with_tags
@@ -41,6 +42,42 @@ def test_servers(cluster, unreached, expected, said):
     verdict = verdicts.of_servers(cluster, unreached)
     assert (verdict.state, bool(verdict.advice)) == (expected, expected != "passing")
     assert said in verdict.text + verdict.advice
+
+
+@pytest.mark.parametrize(
+    ("in_gossip", "min_quorum", "expected"),
+    [
+        ([with_tags("s2", id="s2", expect="3"), with_tags("s1", id="id-1", expect="2")], 0, "warning"),
+        ([with_tags("s2", id="s2", expect="3")], 2, "passing"),
+        ([with_tags("s2", id="s2")], 3, "warning"),
+        ([with_tags("s2", id="s2", expect="2"), with_tags("s3", MemberStatus.LEFT, id="s3", expect="3")], 0, "passing"),
+        ([with_tags("of another cluster", id="far", expect="5")], 0, "passing"),
+        ([with_tags("s2", id="s2", expect="9" * 5000), with_tags("s1", id="id-1", expect="-²")], 0, "passing"),
+    ],
+)
+def test_two_healthy_voters_are_too_few_if_more_are_expected(in_gossip, min_quorum, expected):
+    found = replace(state(server("s2")), configuration=AutopilotConfiguration(min_quorum=min_quorum))
+    verdict = verdicts.of_servers(seen(by_autopilot(found, (), in_gossip)), "")
+    assert (verdict.state, "-min-quorum=2" in verdict.advice, "force-leave" in verdict.advice) == (expected, expected == "warning", False)
+
+
+def test_a_server_that_does_not_vote_yet_does_not_count():
+    found = by_autopilot(state(server("s2"), server("s3", voter=False)), (), [with_tags("s2", id="s2", expect="3")])
+    assert (found["state"], found["voters"], found["expected_voters"]) == ("warning", 2, 3)
+
+
+@pytest.mark.parametrize("unreached", ["", "No cluster leader"])
+def test_on_etcd_one_server_is_enough_and_the_advice_names_etcd(unreached):
+    servers = [with_tags("s1", engine="etcd", port="8300"), member("s2")]
+    assert by_autopilot(state(server("s2"), spare=1), (), servers)["text"] == "1 of 2 servers may fail."
+    advice = verdicts.of_servers(seen(by_gossip(servers, is_led=False, shows_servers=True)), unreached).advice
+    assert ("etcd" in advice, "each other" in advice) == (True, False)
+
+
+def test_a_trouble_outweighs_good_news_about_its_subject_and_joins_bad_news():
+    good, bad, worse = Verdict(State.PASSING, "Good."), Verdict(State.WARNING, "Bad.", "A."), Verdict(State.CRITICAL, "Worse.", "B.")
+    assert verdicts.merged(good, bad) == verdicts.merged(bad, good) == bad
+    assert verdicts.merged(bad, worse) == Verdict(State.CRITICAL, "Bad. Worse.", "A. B.")
 
 
 @pytest.mark.parametrize(

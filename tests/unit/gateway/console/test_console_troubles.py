@@ -9,7 +9,7 @@ from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.common.model.troubles import KINDS, MAX_TAG_CHARACTERS, Trouble, trouble_tag, troubles_in
 from rostra.gateway.console import verdicts
-from rostra.gateway.console.troubles import WELL, Sight, of_troubles
+from rostra.gateway.console.troubles import WELL, Sight, of_refusal, of_troubles
 
 from .test_console_cluster import member, with_tags
 
@@ -26,14 +26,22 @@ def not_passing(found):
 
 
 @pytest.mark.parametrize("name", KINDS)
-def test_each_kind_is_named_here_and_at_every_other_node(name):
+def test_each_kind_is_named_here_and_if_it_is_gossiped_at_every_other_node(name):
     kind = KINDS[name]
     here = judged(Trouble(name, details="By 7 s."))
     assert not_passing(here) == {kind.subject: "critical" if kind.is_critical else "warning"}
     assert (here[kind.subject].text, here[kind.subject].advice) == (f"here: {kind.text} By 7 s.", kind.advice)
     there = judged(members=[with_tags("far", trouble=trouble_tag([Trouble(name)]))])
-    assert not_passing(there) == {kind.subject: "warning"}
-    assert there[kind.subject].text == f"far: {kind.text}"
+    assert not_passing(there) == ({kind.subject: "warning"} if kind.is_gossiped else {})
+    assert (there[kind.subject].text == f"far: {kind.text}") == kind.is_gossiped
+
+
+def test_only_a_refusal_of_the_node_is_told_without_rights_and_only_in_fixed_words():
+    def told(*own):
+        return of_refusal([NodeProcess("gossip", ("gossip",), ProcessState.RUNNING, troubles=own)])
+
+    assert told(Trouble("name_taken")) is None
+    assert told(Trouble("no_member", details="The folder is /secret.")).text == KINDS["no_member"].text
 
 
 def test_each_kind_is_in_the_guide_and_each_subject_has_a_title_in_the_console():
@@ -91,7 +99,8 @@ def test_the_tag_stays_short_and_loses_warnings_first():
         assert len(tag) <= MAX_TAG_CHARACTERS
         return [each.kind for each in troubles_in({"trouble": tag})]
 
-    some = sorted(KINDS)[:8]
+    gossiped = {name: kind for name, kind in KINDS.items() if kind.is_gossiped}
+    some = sorted(gossiped)[:8]
     assert sorted(told(some)) == some
     kept = [KINDS[name].is_critical for name in told(KINDS)]
-    assert kept == sorted((kind.is_critical for kind in KINDS.values()), reverse=True)[: len(kept)]
+    assert kept == sorted((kind.is_critical for kind in gossiped.values()), reverse=True)[: len(kept)]

@@ -11,7 +11,10 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.access.permissions import Permissions
+from rostra.views.callers import Rights
 
 
 class On(enum.Enum):
@@ -57,3 +60,6 @@ OPERATOR_READ: Final = (Right(Resource.OPERATOR, READ),)
 OPERATOR_WRITE: Final = (Right(Resource.OPERATOR, WRITE),)
 AGENT_READ: Final = (Right(Resource.AGENT, READ, On.AGENT),)
 AGENT_WRITE: Final = (Right(Resource.AGENT, WRITE, On.AGENT),)
+
+UNCHECKED: Final = Rights(Caller("unchecked token", Permissions([], datacenter="", default=Level.DENY)), {})
+"""The rights of a token that no server could check, at a route with ``answers_unchecked``: none."""

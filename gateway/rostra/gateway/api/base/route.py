@@ -79,6 +79,8 @@ class Route(Struct, frozen=True):
     """Tokens with the same visible set for this kind share what ``read`` returns. It must then check no right, and need no other set."""
     is_question: bool = False
     """It changes nothing, although its method is not GET."""
+    answers_unchecked: bool = False
+    """If no server can check the token, the request goes on with the rights ``UNCHECKED``. The handler must then read no views."""
 
     body: type[Struct] | None = None
     is_list: bool = False

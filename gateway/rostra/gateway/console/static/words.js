@@ -536,6 +536,10 @@ const WORDS = {
     "{voters} servers, {needed} needed: {count} may fail.",
     "共 {voters} 台服务器，需要 {needed} 台：还可容忍 {count} 台故障。",
   ],
+  "cluster.too_few": [
+    "The cluster expects {expected} servers, and has {voters}.",
+    "集群预期有 {expected} 台服务器，现有 {voters} 台。",
+  ],
   "cluster.no_details": [
     "Unknown: this token may not ask how the servers are (operator:read).",
     "未知：此令牌无权查询服务器状态（operator:read）。",
@@ -601,6 +605,7 @@ const WORDS = {
   "status.backups": ["Backups", "备份"],
   "status.identity": ["Names and IDs", "名称与 ID"],
   "status.network": ["Network", "网络"],
+  "status.sync": ["Changes and views", "变更与视图"],
   "status.clock": ["Clocks", "时钟"],
   "status.progress": ["Progress of the log", "日志进度"],
   "status.sources": ["Containers and pods", "容器与 Pod"],

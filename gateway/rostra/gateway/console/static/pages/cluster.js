@@ -18,9 +18,10 @@ export default {
   title: () => t("nav.cluster"),
   source: () => ({ list: "cluster", parameters: {} }),
   view(page) {
-    const { state, servers, reasons, members, members_known, from_leader, term, can_lose, needed, voters } = page.data;
+    const { state, servers, reasons, members, members_known, from_leader, term, can_lose, needed, voters, expected_voters } = page.data;
     return [
       h("p", { class: "verdict" }, mark(state), " ", t(verdict(page.data), { count: can_lose, needed, voters })),
+      voters < expected_voters && h("p", null, t("cluster.too_few", { expected: expected_voters, voters })),
       reasons.length > 0 && h("ul", null, reasons.map((/** @type {string} */ reason) => h("li", null, reason))),
       servers.length > 0 && logs(page),
       h(

@@ -1,0 +1,102 @@
+"""Finds out whether the ports of this process are still open. It asks only the kernel, and sends nothing."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+from collections.abc import Iterator
+from typing import Final
+
+from msgspec import Struct
+
+from rostra.agent.config.addresses.machine import is_local, is_unspecified, this_machine
+from rostra.common.model.addresses import host_port
+
+DESCRIPTORS: Final = "/proc/self/fd"
+MAPPED: Final = "::ffff:"
+"""gRPC binds an IPv4 address in this form."""
+
+
+class Port(Struct, frozen=True, order=True):
+    """A TCP or UDP port on an address."""
+
+    host: str
+    number: int
+    kind: socket.SocketKind
+
+    def __str__(self) -> str:
+        return f"{host_port(self.host, self.number)} ({'TCP' if self.kind is socket.SOCK_STREAM else 'UDP'})"
+
+
+class OwnPorts:
+    """The ports and unix sockets on which this process listens when the object is made. They are read from its descriptors, so a new kind
+    of listener needs no entry in a list."""
+
+    def __init__(self) -> None:
+        ports, paths = _listeners()
+        self._ports = sorted(ports)
+        self._paths = sorted(filter(os.path.exists, paths))
+        self._on_all_addresses = [port for port in self._ports if is_unspecified(port.host)]
+        self._had_network = bool(self._on_all_addresses) and _has_network() is True
+
+    def faults(self) -> list[str]:
+        """Returns a sentence for each way in which callers cannot connect any more."""
+        found = []
+        closed = [*(str(port) for port in self._ports if _is_closed(port)), *(path for path in self._paths if not os.path.exists(path))]
+        if closed:
+            found.append(f"Closed: {', '.join(closed)}.")
+        if self._had_network and _has_network() is False:
+            numbers = sorted({port.number for port in self._on_all_addresses})
+            found.append(f"The process has lost its network, so no other machine reaches port {', '.join(map(str, numbers))}.")
+        return found
+
+
+def _listeners() -> tuple[set[Port], set[str]]:
+    """The ports, and the paths of unix sockets. A UDP socket counts if TCP has the same port: the others are those of clients."""
+    tcp, udp, paths = set[Port](), set[Port](), set[str]()
+    for each in _sockets():
+        with contextlib.suppress(OSError):  # a thread of gRPC has closed it
+            name, listens = each.getsockname(), each.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
+            if each.family is socket.AF_UNIX and listens and isinstance(name, str):
+                paths.add(name)
+            elif each.family in (socket.AF_INET, socket.AF_INET6) and (listens or each.type is socket.SOCK_DGRAM):
+                (tcp if listens else udp).add(Port(name[0].removeprefix(MAPPED), name[1], each.type))
+    return tcp | {port for port in udp if Port(port.host, port.number, socket.SOCK_STREAM) in tcp}, paths
+
+
+def _sockets() -> Iterator[socket.socket]:
+    """Yields each socket of this process. It stays the property of its owner."""
+    for name in os.listdir(DESCRIPTORS) if os.path.isdir(DESCRIPTORS) else ():
+        try:
+            borrowed = socket.socket(fileno=int(name))
+        except OSError:
+            continue
+        try:
+            yield borrowed
+        finally:
+            borrowed.detach()
+
+
+def _is_closed(port: Port) -> bool:
+    """Whether the port could be bound again, or its address is gone. A lack of descriptors or of rights says nothing about it."""
+    family = socket.AF_INET6 if ":" in port.host else socket.AF_INET
+    try:
+        with socket.socket(family, port.kind) as probe:
+            if port.kind is socket.SOCK_STREAM:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # only a listener stands in the way, not its old connections
+            if family is socket.AF_INET6:
+                probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            probe.bind((port.host, port.number))
+    except OSError as error:
+        return error.errno == errno.EADDRNOTAVAIL
+    return True
+
+
+def _has_network() -> bool | None:
+    """Whether this process has an address that other machines could reach; None if that cannot be found out."""
+    try:
+        return any(each.is_up and not is_local(each.address) for each in this_machine().addresses)
+    except OSError:
+        return None

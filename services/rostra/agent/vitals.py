@@ -1,0 +1,84 @@
+"""Judges this process by effects: its changes reach the log, its views are fresh, and its ports are open (docs/guides/operate/status.md).
+
+It needs no knowledge of a cause, so it also notices a fault that no code names. It reads what the parts know already, and sends nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from prometheus_client import Gauge
+
+from rostra.agent.housekeeping import next_round
+from rostra.agent.own_ports import OwnPorts
+from rostra.common.durations import format_duration
+from rostra.common.model.lag import Lag
+from rostra.common.part import Part
+from rostra.common.telemetry import troubles
+from rostra.errors import FOR_CLIENTS
+
+if TYPE_CHECKING:
+    from rostra.views.hub import Hub
+
+PATIENCE_S: Final = 15.0
+"""A lag is a trouble after this time. It is twice the hold time, within which an election or a move to another server ends."""
+PORTS_S: Final = 6.0
+"""Interval of the looks at open ports. A look takes a few system calls for each port, which an idle process notices."""
+
+_LAG = Gauge("rostra_lag_seconds", "For how long an effect has been missing. After 15 s it is the trouble of this kind", ["kind"])
+
+Measure: TypeAlias = Callable[[], Lag | None]
+
+
+class Vitals(Part):
+    """``measures`` has a function for each kind of trouble that this process can have. It returns None while the effect is there."""
+
+    name = "vitals"
+
+    def __init__(self, measures: Mapping[str, Measure]) -> None:
+        self._measures = measures
+
+    async def run(self) -> None:
+        clock = asyncio.get_running_loop().time
+        measures = {**self._measures, "port_closed": ClosedPorts(OwnPorts().faults, clock).lag}
+        while True:
+            for kind, measure in measures.items():
+                _judge(kind, measure(), clock())
+            await next_round()
+
+
+def _judge(kind: str, lag: Lag | None, now: float) -> None:
+    lag_s = 0.0 if lag is None else max(0.0, now - lag.since)
+    _LAG.labels(kind).set(lag_s)
+    if lag is not None and lag_s >= PATIENCE_S:
+        troubles.report(kind, f"It has lasted {format_duration(int(lag_s))}. {lag.details.replace(FOR_CLIENTS, '')}")
+    else:
+        troubles.clear(kind)
+
+
+class ClosedPorts:
+    """Remembers since when ``faults`` has returned any."""
+
+    def __init__(self, faults: Callable[[], list[str]], clock: Callable[[], float]) -> None:
+        self._faults = faults
+        self._clock = clock
+        self._open_at = -math.inf
+        self._lag: Lag | None = None
+
+    def lag(self) -> Lag | None:
+        now = self._clock()
+        if now - self._open_at >= PORTS_S:
+            if found := self._faults():
+                self._lag = Lag(now if self._lag is None else self._lag.since, " ".join(found))
+            else:
+                self._lag, self._open_at = None, now
+        return self._lag
+
+
+def lag_of_datacenters(hubs: Iterable[tuple[str, Hub]]) -> Lag | None:
+    """The longest lag among the views of other datacenters."""
+    lags = (Lag(lag.since, f"The datacenter is {name}. {lag.details}") for name, hub in hubs if (lag := hub.lag()) is not None)
+    return min(lags, key=lambda lag: lag.since, default=None)
