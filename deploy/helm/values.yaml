@@ -27,8 +27,10 @@ servers:
   storage:  # Kubernetes refuses a later change
     size: 10Gi
     className: ""
-  etcd:  # keep the log there, in servers without volumes. It needs security: own
+  etcd:  # keep the log there, in servers without volumes
     endpoints: []
+    secret: ""  # a Secret with ca.crt, and with tls.crt and tls.key for the login. security: init needs it
+    user: ""  # log in as this user instead, with the key "password" of that Secret
   resources:  # enough for 400 MB of data. With roles: those of the catalog
     requests: {cpu: 250m, memory: 256Mi}
     limits: {memory: 1Gi}

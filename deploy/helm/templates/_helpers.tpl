@@ -138,6 +138,9 @@ volumeMounts:
   - {name: data, mountPath: /var/lib/rostra}
   - {name: config, mountPath: /etc/rostra.d, readOnly: true}
   - {name: {{ include "rostra.secretVolume" (index . 0) }}, mountPath: /run/secrets/rostra, readOnly: true}
+  {{- if dig "etcd" "secret" "" (index . 1) }}
+  - {name: etcd, mountPath: /run/secrets/etcd, readOnly: true}
+  {{- end }}
   - {name: tmp, mountPath: /tmp}
   {{- with (index . 1).extraVolumeMounts }}
   {{- toYaml . | nindent 2 }}

@@ -1,8 +1,14 @@
 {{- /* Values that contradict each other. values.schema.json checks each value by itself. */ -}}
 {{- $servers := .Values.servers }}
 {{- $clients := .Values.clients }}
-{{- if and $servers.etcd.endpoints (eq .Values.security "init") }}
-{{- fail "servers.etcd.endpoints: a cluster of \"rostra init\" cannot keep its log on etcd. Set security=own" }}
+{{- if and $servers.etcd.endpoints (eq .Values.security "init") (not $servers.etcd.secret) }}
+{{- fail "servers.etcd.secret: etcd gets all secrets of the cluster, so it needs TLS and a login. Name a Secret with their files" }}
+{{- end }}
+{{- if and $servers.etcd.secret (not $servers.etcd.endpoints) }}
+{{- fail "servers.etcd.secret: it is for a log on etcd. Set servers.etcd.endpoints" }}
+{{- end }}
+{{- if and $servers.etcd.user (not $servers.etcd.secret) }}
+{{- fail "servers.etcd.user: its password is in a Secret. Set servers.etcd.secret" }}
 {{- end }}
 {{- if and $clients.enabled (eq $clients.secret $servers.secret) (ne .Values.security "none") }}
 {{- fail "clients.secret: it must differ from servers.secret, which gives full control of the cluster" }}

@@ -15,7 +15,18 @@ backup: {to: {{ quote . }}}
 {{- end }}
 {{- if $servers.etcd.endpoints }}
 consensus_engine: etcd
-etcd: {{ toJson $servers.etcd }}
+etcd:
+  endpoints: {{ toJson $servers.etcd.endpoints }}
+  {{- if $servers.etcd.secret }}
+  ca_file: /run/secrets/etcd/ca.crt
+  {{- if $servers.etcd.user }}
+  user: {{ quote $servers.etcd.user }}
+  password_file: /run/secrets/etcd/password
+  {{- else }}
+  cert_file: /run/secrets/etcd/tls.crt
+  key_file: /run/secrets/etcd/tls.key
+  {{- end }}
+  {{- end }}
 leave_on_terminate: true  # a pod of a Deployment does not come back under its name
 {{- else }}
 bootstrap_expect: {{ $servers.replicas }}
@@ -143,5 +154,9 @@ spec:
         {{- if $servers.etcd.endpoints }}
         - name: data
           emptyDir: {}
+        {{- end }}
+        {{- with $servers.etcd.secret }}
+        - name: etcd
+          secret: {secretName: {{ quote . }}, defaultMode: 0440}
         {{- end }}
         {{- include "rostra.volumes" (list . $servers "server" "cluster.json") | nindent 8 }}

@@ -54,7 +54,9 @@ VARIANTS = {
     "roles": ("--set=servers.roles=true,backups.to=s3://example/rostra,backups.secret=s3",),
     "host network": ("--set=servers.hostNetwork=true,servers.roles=true,servers.plainHTTP=true",),
     "pods": ("--set=clients.registerPods=true",),
-    "etcd": ("--set=security=own,servers.etcd.endpoints={etcd-0.etcd:2379},servers.replicas=2",),
+    "etcd": ("--set=servers.etcd.endpoints={etcd-0.etcd:2379},servers.etcd.secret=etcd,servers.roles=true",),
+    "etcd with a user": ("--set=servers.etcd.endpoints={https://etcd-0.etcd},servers.etcd.secret=etcd,servers.etcd.user=rostra",),
+    "own files": ("--set=security=own,servers.etcd.endpoints={etcd-0.etcd:2379},servers.replicas=2",),
     "open": (OPEN,),
     "everything": (f"--set-json={json.dumps(EVERYTHING)}",),
 }
@@ -116,7 +118,9 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
         ("clients.dataPath=/var", "/clients/dataPath"),
         ("backups.to=gs://bucket", "/backups/to"),
         ("networkPolicy.agents={10.0.0.1}", "/networkPolicy/agents/0"),
-        ("servers.etcd.endpoints={etcd}", "servers.etcd.endpoints: "),
+        ("servers.etcd.endpoints={etcd}", "servers.etcd.secret: "),
+        ("servers.etcd.secret=etcd", "servers.etcd.secret: "),
+        ("security=own,servers.etcd.endpoints={etcd},servers.etcd.user=rostra", "servers.etcd.user: "),
         ("clients.secret=rostra-servers", "clients.secret: "),
         ("clients.registerPods=true,clients.enabled=false", "clients.registerPods: "),
         ("networkPolicy.enabled=true", "networkPolicy.agents: "),
@@ -144,6 +148,7 @@ def secrets(tmp_path_factory: pytest.TempPathFactory) -> Secrets:
     key, token = "cg8StVXbQJ0gPvMd9o7yrg==", "7c4d8b1e-52a3-4f0e-9a77-0b6f3c1d2e45"
     files["secrets.hcl"] = f'encrypt = "{key}"\nacl {{ tokens {{ agent = "{token}" }} }}'
     others = {"rostra-gossip": {"gossip.json": json.dumps({"encrypt": key})}, "rostra-pods": {"token": token}}
+    others["etcd"] = {"ca.crt": files["ca.pem"], "tls.crt": files["cert.pem"], "tls.key": files["key.pem"], "password": "word"}
     return {"rostra-servers": files, "rostra-clients": files, **others}
 
 
@@ -151,7 +156,7 @@ def agents(variant: str, secrets: Secrets, folder: Path) -> Iterator[tuple[str, 
     """Yields the component, each of its containers, and the settings that rostra starts with there."""
     objects = objects_of(variant)
     for component, pod in pods_in(objects).items():
-        places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets/rostra")}
+        places = {path: f"{folder}/{component}{path}" for path in ("/etc/rostra.d", "/run/secrets")}
         for container in pod["containers"]:
             start = started(objects, pod, container, secrets, "node-0", "10.1.0.7").replaced(places)
             start.write_files()
@@ -214,7 +219,7 @@ def test_services_lead_to_ports_of_the_servers_and_only_the_pods_user_reads_secr
         ports = objects[f"Service/{service}"]["spec"]["ports"]
         assert {(port.get("targetPort", port["port"]), port.get("protocol")) for port in ports} <= opened
     for pod in pods.values():
-        assert [volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume] == [0o440]
+        assert {volume["secret"]["defaultMode"] for volume in pod["volumes"] if "secret" in volume} == {0o440}
         assert pod["securityContext"]["fsGroup"] == pod["securityContext"]["runAsGroup"]
 
 
