@@ -142,3 +142,25 @@ def test_a_backup_begins_the_cluster_again_when_etcd_has_lost_the_log(site: Site
     old.start(file).serves()
     assert web.serves().cli("kv", "get", "kept").strip() == "as it was"
     assert secrets_of(old) == secrets_of(web)
+
+
+@pytest.mark.interop("etcd", "etcdctl", "etcdutl")
+def test_a_restore_of_etcd_does_not_bring_back_secrets_that_were_replaced(site: Site, etcd: Etcd) -> None:
+    secrets = init(site, "secrets")
+    server = site.machine("s1").start(f"-init-from={secrets}/cluster.json")
+    web = site.machine("web").start(f"-invite-file={secrets}/invite").serves()
+    etcd.save(site.folder / "etcd.db")
+    web.cli("rotate", "gossip-key")
+    web.cli("rotate", "authority")
+    present = secrets_of(web)
+    server.kill()
+    etcd.restore(site.folder / "etcd.db")
+    etcd.ctl("del", "/rostra/dc1/cluster")
+    server.start().serves()
+
+    def all_follow() -> bool:
+        status = server.api.get("/v1/operator/secrets").json()
+        return status["Epoch"] > 1 and not status["GossipKey"]["Waiting"] and not status["Authority"]["Waiting"]
+
+    eventually(all_follow, SOON_S)
+    assert secrets_of(server) == secrets_of(web.serves()) == present

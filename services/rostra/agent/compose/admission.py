@@ -27,7 +27,7 @@ def build_admission_port(assembly: Assembly, catalog: CatalogRole) -> None:
 
 def secrets_settings(settings: Settings) -> SecretsSettings:
     """For the catalog of an admitted server."""
-    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s)
+    return SecretsSettings(with_new_authority, settings.admission.certificate_lifetime_s, NodeKeys(settings).heritage)
 
 
 def admission_settings(settings: Settings) -> AdmissionSettings:

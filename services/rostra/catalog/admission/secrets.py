@@ -43,10 +43,11 @@ _WAITING: Final = Gauge("rostra_secrets_waiting_nodes", "On the leader, the node
 
 
 class SecretsSettings(Struct, frozen=True):
-    """``with_new_authority`` takes the first step of a change of the authority."""
+    """``with_new_authority`` takes the first step of a change of the authority. ``on_disk`` reads the secrets in this server's files."""
 
     with_new_authority: Callable[[Heritage], Heritage]
     certificate_lifetime_s: float
+    on_disk: Callable[[], Heritage]
 
 
 class SecretsKeeper:
@@ -67,6 +68,8 @@ class SecretsKeeper:
         self._served: tuple[tuple[bytes, ...], set[str]] = ((), set())
         """Gossip keys, and the clients of version 0.3 that have them."""
         self._step_since = (0, 0.0)
+        self._lost: Heritage | None = None
+        """Secrets that the log has lost, until it has them again."""
 
     @property
     def present(self) -> Heritage | None:
@@ -134,6 +137,8 @@ class SecretsKeeper:
             if is_leader:
                 await self._store_first()
             return not is_leader
+        if secrets.epoch != self._announced and await self._store_lost():
+            return False
         _EPOCH.set(secrets.epoch)
         if not is_leader:
             self._finished, self._step_since = 0, (0, 0.0)
@@ -163,6 +168,27 @@ class SecretsKeeper:
             await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)
             if self.present is None and (on_disk := self._parts.heritage()) is not None:
                 await self.write(on_disk)
+
+    async def _store_lost(self) -> bool:
+        """Brings the files of this server into a log that was put back, as by a restore of etcd: the nodes no longer trust its secrets,
+        and these may have leaked. An epoch can only rise by one. It must pass the former one, so that every node reports. Returns whether
+        the log was behind the files."""
+        newest = self._lost or self.settings.on_disk()
+        if self._lost is None:
+            if self._epoch >= newest.epoch:
+                return False
+            await self._parts.reads.wait_until_fresh(Consistency.DEFAULT)  # a catalog that starts passes through the old epochs
+            if 0 < self._epoch < newest.epoch:
+                log.warning("the log has older secrets than this server: storing those of the server", extra={"epoch": self._epoch})
+                self._lost = newest
+        while self._lost is not None and 0 < self._epoch <= newest.epoch:
+            await self.write(replace(newest, epoch=self._epoch))
+        self._lost = None
+        return True
+
+    @property
+    def _epoch(self) -> int:
+        return 0 if self.present is None else self.present.epoch
 
     async def _lead(self) -> None:
         followers, secrets = await self.followers(), self.present

@@ -157,3 +157,11 @@ def test_single_steps_never_cut_off_a_member() -> None:
             with_single_step(secrets, action, key, [HAS_NOTHING])
     with pytest.raises(BadRequest):
         with_single_step(FIRST, KeyAction.INSTALL, b"short", [])
+
+
+async def test_a_log_that_was_put_back_gets_the_secrets_of_the_files_in_an_epoch_that_no_node_has(world: World) -> None:
+    on_disk = replace(FIRST, gossip_keys=(NEWER,), epoch=6)
+    world.role.secrets.settings = replace(world.role.secrets.settings, on_disk=lambda: on_disk)
+    await world.role.secrets.write(reports(world).secrets())  # the log is at epoch 2
+    await world.until(lambda: world.gossip.tags.get("epoch") == "7")
+    assert reports(world).secrets() == replace(on_disk, epoch=7)
