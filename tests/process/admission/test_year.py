@@ -12,8 +12,10 @@ import httpx
 import pytest
 
 from tests.process.deploy.previous import NoHistory, prepared_version, third_version
+from tests.process.harness.etcd import Etcd, Files, started
 from tests.process.harness.lan import reason_against
 from tests.process.harness.program import prepared_rostra
+from tests.process.tls.pki import Pki
 from tests.support.waiting import eventually
 
 from .hosts import SERVICE, SOON_S, Agent, Town, town_in, traffic
@@ -33,15 +35,36 @@ def town(tmp_path: Path) -> Iterator[Town]:
         yield town
 
 
-def test_a_cluster_of_rostra_init_lives_through_its_first_year(town: Town) -> None:
+@pytest.fixture(params=["raft", pytest.param("etcd", marks=pytest.mark.interop("etcd", "etcdctl"))])
+def engine(request: pytest.FixtureRequest, town: Town) -> Iterator[list[str]]:
+    """The flags of the servers. etcd is not on their loopback, so it has TLS, and demands a certificate."""
+    if request.param == "raft":
+        yield ["-bootstrap-expect=3"]
+        return
+    pki, address = Pki(town.folder), town.lan.own_address
+    files = Files(pki.ca_file, *pki.make("server", f"-additional-ipaddress={address}"))
+    etcd = Etcd(town.folder, 1, files=files)
+    (member,) = etcd.members
+    member.url = f"https://{address}:2379"
+    block = f'etcd {{ ca_file = "{files.ca}" cert_file = "{files.cert}" key_file = "{files.key}" }}'
+    with started(etcd):
+        yield ["-consensus-engine=etcd", f"-etcd-endpoint={member.url}", f"-hcl={block}"]
+
+
+def init(town: Town) -> Path:
     secrets = town.folder / "secrets"
     made = prepared_rostra().run(town.folder, "init", "-servers", ",".join(town[name].address for name in OLD), str(secrets))
     assert made.returncode == 0, made.stderr
     town.token = token_in(secrets / "admin.env")
     town.environment = {"ROSTRA_BACKUP_KEY_FILE": str(secrets / "backup.key")}
+    return secrets
+
+
+def test_a_cluster_of_rostra_init_lives_through_its_first_year(town: Town, engine: list[str]) -> None:
+    secrets = init(town)
 
     def server_flags(*names: str) -> list[str]:
-        return [f"-init-from={secrets / 'cluster.json'}", "-bootstrap-expect=3", *(f"-retry-join={town[name].address}" for name in names)]
+        return [f"-init-from={secrets / 'cluster.json'}", *engine, *(f"-retry-join={town[name].address}" for name in names)]
 
     for name in OLD:
         town[name].start(*server_flags(*OLD))
@@ -76,6 +99,26 @@ def test_a_cluster_of_version_0_3_is_upgraded_and_does_the_same(town: Town) -> N
             eventually(lambda: web.api.get("/v1/operator/autopilot/health").json()["FailureTolerance"] == 1, SOON_S)
         eventually(lambda: all(each["RenewalTime"] for each in town["s1"].api.get("/v1/acl/nodes").json()), SOON_S, "all have renewed")
     live_through_the_year(town, invitation, [f"-invite={for_servers}", *(f"-retry-join={town[name].address}" for name in OLD)])
+
+
+def test_a_client_that_was_cut_off_together_with_a_removed_server_returns(town: Town) -> None:
+    secrets = init(town)
+    for name in OLD:
+        town[name].start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3")
+    away, desk = town["away"].start(f"-invite-file={secrets}/invite"), town["s1"]
+    eventually(lambda: away.serves().voters() == set(OLD), SOON_S)
+
+    def living(agent: Agent) -> set[str]:
+        return {each["Name"] for each in agent.api.get("/v1/agent/members").json() if each["Status"] == 1}
+
+    town.lan.partition(["s1", "s2"], ["s3", "away"])
+    eventually(lambda: living(desk.serves()) == {"s1", "s2"}, SOON_S)
+    desk.cli("node", "remove", "s3")
+    assert not desk.gossip_keys & away.gossip_keys
+    town.lan.mend_all()
+    eventually(lambda: away.gossip_keys == desk.gossip_keys and living(desk) == {"s1", "s2", "away"}, SOON_S)
+    away.serves()
+    assert not desk.gossip_keys & town["s3"].gossip_keys
 
 
 def live_through_the_year(town: Town, invitation: str, server_flags: list[str]) -> None:

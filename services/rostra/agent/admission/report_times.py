@@ -19,12 +19,20 @@ class ReportTimes:
         self.members = 0
         self.is_owed = True
         """A report is due until one succeeds: at the start, and to confirm new secrets."""
+        self.may_be_cut_off = False
+        """Gossip shows at least as many failed servers as living ones."""
         self._rng = rng
         self._not_before = 0.0
         self._pause_s = SHORTEST_PAUSE_S
         self._news_at: float | None = None
         self._doubt_s = 0.0
         """Tags can be forged. Each report that a tag has caused in vain doubles the wait before the next."""
+
+    def see_servers(self, living: int, failed: int) -> None:
+        """A node that may be cut off owes a report. The servers in its sight may be removed meanwhile, and then never announce the new
+        secrets. One answer is enough, because only a server with a current log answers."""
+        was_cut_off, self.may_be_cut_off = self.may_be_cut_off, failed >= max(living, 1)
+        self.is_owed |= self.may_be_cut_off and not was_cut_off
 
     def is_due(self, now: float, *, has_need: bool, has_news: bool) -> bool:
         """``has_need``: the certificate is due, or no server is in sight. ``has_news``: a tag shows a later epoch."""

@@ -101,6 +101,7 @@ class Reporter:
         if {each.name for each in living} - {each.name for each in self._living}:
             self.times.server_came(now)
         self._living, self._sees_others = living, any(each.name != identity.name for each in living)
+        self.times.see_servers(len(living), sum(each.status is MemberStatus.FAILED for each in servers))
         if identity.server:  # it may be the only one
             has_need = not self._sees_others and any(each.status is MemberStatus.FAILED for each in servers)
         else:
@@ -135,10 +136,10 @@ class Reporter:
         self._failures.end()
         self._refused_since = None
         troubles.clear(REFUSED)
-        if self._must_join and not self._sees_others:
+        self._must_join &= self.times.may_be_cut_off or not self._sees_others
+        if self._must_join:
             with suppress(RostraError):  # the next report tries again
                 await self._gossip.join(answer.servers)
-        self._must_join &= not self._sees_others
         self.times.answered(time.monotonic(), has_learned=self._epoch != before)
         return self._epoch != before
 
@@ -178,8 +179,8 @@ class Reporter:
         raise failure
 
     async def _addresses(self, papers: Papers) -> AsyncIterator[Sequence[str]]:
-        """Groups of admission ports, the best first. A server that sees no other may be cut off from the log, so it asks itself last."""
-        if self._sees_others:
+        """Groups of admission ports, the best first. The servers in sight of a node that is cut off cannot help, so they come last."""
+        if self._sees_others and not self.times.may_be_cut_off:
             yield self._in_gossip()
         yield [f"{each.rpartition(':')[0]}:{self._settings.ports.admission}" for each in papers.servers]
         yield await admission_addresses(self._settings)
@@ -191,6 +192,8 @@ class Reporter:
     async def _store(self, answer: Answer) -> None:
         """Names the epoch last. Without secrets in its log, a server answers with the epoch 0, and only a client's certificate counts."""
         before, is_due = self._own.material, self._is_certificate_due()
+        if self._identity.server and 0 < answer.epoch < self._epoch:
+            raise Unavailable("the log has older secrets than this server, until its catalog has stored these again")
         async with self.files:
             if not self._identity.server:
                 takes = is_due or (answer.epoch > 0 and not has_same_terms(before.chain, answer.certificate.encode()))

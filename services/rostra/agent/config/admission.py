@@ -79,8 +79,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         diagnostics.problem(merged.origin("primary_datacenter"), "a cluster with -init and -invite has one datacenter")
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
     if papers is None:
-        may_be_alone = values["bootstrap_expect"] == 1 or (on_etcd and file is not None)
-        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or may_be_alone):
+        if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"])
     extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))

@@ -58,3 +58,14 @@ def test_a_server_that_comes_ends_a_long_pause() -> None:
     assert not times.is_due(last + 2, has_need=True, has_news=False)
     times.server_came(last + 1)
     assert times.is_due(last + 2, has_need=True, has_news=False)
+
+
+def test_a_node_that_has_lost_most_servers_reports_until_one_answers_and_then_rests() -> None:
+    times = rested()
+    times.see_servers(living=2, failed=1)
+    assert reports(times, 100) == []
+    times.see_servers(living=1, failed=2)
+    assert reports(times, 300, fails=True)[-1] > 280
+    times.answered(300, has_learned=False)
+    times.see_servers(living=1, failed=2)
+    assert not times.is_due(1000, has_need=False, has_news=False)
