@@ -4,6 +4,7 @@ and must use the two that are well. With ``-s``, the tests print how long that t
 from __future__ import annotations
 
 import contextlib
+import re
 import signal
 import subprocess
 import time
@@ -64,7 +65,11 @@ def joined(folder, *, form=AGENTS, on_etcd=False, older=()):
             if name in older:
                 node.program = lan.hosts[name].program(released)
         try:
-            stack.enter_context(east.running())
+            stack.callback(east.stop)
+            for server in east.servers:  # not by ``start``, which asks each process at an address that only its own host has
+                for name in server.commands:
+                    server.start_one(name)
+            east.wait_until_whole()
             made(east.servers[0], "token", **COPYING, **MANAGES)
             stack.enter_context(west.running())
             query = {"Name": "db", "Service": {"Service": "db", "Failover": {"Datacenters": ["east"]}}}
@@ -113,6 +118,8 @@ def follows_the_majority(east, west, fault, name) -> None:
         for what, sign in signs(west, token, before, 404).items():
             eventually(sign, SOON_S, f"before the fault: {what}")
         role = "leader" if east.leader() is bad else "follower"
+        if re.findall(rf"catalog found: upstream=(\S+:{east.ports.server})", west.servers[0].output)[-1:] == [bad.server_address]:
+            role += " in use"
         with fault(bad):
             began = time.monotonic()
             eventually(lambda: move_db(good, after), SOON_S, "the majority takes writes")  # noqa: B023
