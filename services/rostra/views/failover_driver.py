@@ -33,11 +33,22 @@ class Watcher(Protocol):
         """Raises if the server, which has said Hello, must not be used."""
         ...
 
+    async def first_report(self, stream: WatchStream) -> Contact:
+        """Returns the report by which an attempt is judged. Raises if the stream fails."""
+        ...
+
     async def serve(self, upstream: Upstream, stream: WatchStream, report: Contact) -> None:
         """Uses the stream until it fails or is cancelled. ``report`` is its first event."""
         ...
 
     def connection_changed(self) -> None: ...
+
+
+async def receive_report(stream: WatchStream) -> Contact:
+    """Returns the first event of a stream, which is a report."""
+    if not isinstance(report := await stream.receive(), Contact):
+        raise Unavailable("the server began without a report")
+    return report
 
 
 class FailoverDriver:
@@ -142,8 +153,7 @@ class FailoverDriver:
         try:
             async with self._watcher.new_stream(upstream) as stream:
                 self._watcher.accept(upstream, stream)
-                if not isinstance(report := await stream.receive(), Contact):
-                    raise Unavailable("the server began without a report")
+                report = await self._watcher.first_report(stream)
                 if report.hindrance or not report.known_leader:
                     self.causes.note(address, NotServed(report.hindrance) if report.hindrance else NoLeader())
                 self.failover.answered(address, report)

@@ -46,7 +46,7 @@ from rostra.views.activity import Activity
 from rostra.views.applied_index import AppliedIndex
 from rostra.views.barriers import Barrier, Barriers
 from rostra.views.failover import Demand
-from rostra.views.failover_driver import FailoverDriver
+from rostra.views.failover_driver import FailoverDriver, receive_report
 from rostra.views.limits import HubLimits
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.subscriptions.table import Subscriptions
@@ -279,6 +279,9 @@ class WatchDriver:
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         self.check_cluster(upstream, stream.cluster_id)
         self.on_hello(upstream.address, stream)
+
+    async def first_report(self, stream: WatchStream) -> Contact:
+        return await receive_report(stream)
 
     def connection_changed(self) -> None:
         connection = self.driver.connection

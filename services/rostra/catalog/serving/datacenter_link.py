@@ -16,6 +16,7 @@ from typing import Final
 
 from grpc import aio
 from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.identity import Identity
@@ -25,7 +26,7 @@ from rostra.common.rpc.until_first_ends import run_until_first_ends
 from rostra.errors import NoPath
 from rostra.views.connection import Connection
 from rostra.views.failover import Demand, Reason, State
-from rostra.views.failover_driver import FailoverDriver
+from rostra.views.failover_driver import FailoverDriver, receive_report
 from rostra.views.limits import HubLimits
 from rostra.views.upstreams import Upstream
 
@@ -68,6 +69,8 @@ class DatacenterLink:
         """By address. The first one also has the link's own stream."""
         self._connections: dict[str, Connection] = {}
         """By address: the calls that end when the link leaves that server."""
+        self._numbers = itertools.count(1)
+        """The numbers of barriers."""
         self._used_at = self._clock()
         """When a call was last seen."""
         self._unconfirmed_at = math.inf
@@ -175,6 +178,16 @@ class DatacenterLink:
     def accept(self, upstream: Upstream, stream: WatchStream) -> None:
         """Every server fits: the link reads nothing from it."""
 
+    async def first_report(self, stream: WatchStream) -> Contact:
+        """A report that shows a leader counts only after a barrier: a leader whose consensus hangs goes on reporting that it leads."""
+        report = await receive_report(stream)
+        if not report.known_leader or report.hindrance:
+            return report
+        await stream.send(self._next_barrier())
+        while not isinstance(event := await stream.receive(), BarrierAnswer):
+            report = event if isinstance(event, Contact) else report
+        return report if event.error is None else replace(report, hindrance=str(event.error))
+
     def connection_changed(self) -> None:
         """Calls stay with a silent server while there is no better one, so they survive a short break of the network."""
 
@@ -188,11 +201,14 @@ class DatacenterLink:
             self._unconfirmed_at = math.inf
             self._leave(upstream.address, Reason.ENDED if self.server in ("", upstream.address) else self._failover.reason)
 
+    def _next_barrier(self) -> BarrierRequest:
+        return BarrierRequest(next(self._numbers), Consistency.DEFAULT, LIMITS.election_s)
+
     async def _send(self, stream: WatchStream, answered: asyncio.Event) -> None:
-        for number in itertools.count(1):
+        while True:
             answered.clear()
             self._unconfirmed_at = min(self._unconfirmed_at, self._clock())
-            await stream.send(BarrierRequest(number, Consistency.DEFAULT, LIMITS.election_s))
+            await stream.send(self._next_barrier())
             await answered.wait()
             await asyncio.sleep(BARRIER_S)
 

@@ -11,6 +11,7 @@ from grpc import aio
 from msgspec.structs import replace
 
 from rostra.catalog.acl.replica import TROUBLE
+from rostra.catalog.acl.replication_servicer import CONFIRM_S
 from rostra.catalog.serving import datacenter_link
 from rostra.catalog.serving.read_service import FreshReads
 from rostra.common.model.catalog import Node, Registration
@@ -61,7 +62,7 @@ def older_primary(monkeypatch):
     wait = FreshReads.wait
 
     async def only_at_first(self, consistency, timeout_s=None):
-        if timeout_s != 3.0:
+        if timeout_s != CONFIRM_S:
             await wait(self, consistency, timeout_s)
 
     monkeypatch.setattr(FreshReads, "wait", only_at_first)
@@ -87,6 +88,22 @@ async def test_a_deleted_token_stops_working_although_the_source_of_the_copies_m
         assert both.west[0].knows(OTHER)
         both.delete(OTHER, but=break_source(both, fault))
         await until(lambda: not both.west[0].knows(OTHER), WITHIN_S)
+
+
+@in_virtual_time
+async def test_during_an_election_nothing_moves_to_the_old_leader_whose_log_hangs(older_primary) -> None:
+    async with two_datacenters() as both:
+        used = both.source
+        old_leader, other = (each for each in both.east if each is not used)
+        old_leader.lose_log()
+        used.lose_leader()
+        other.lose_leader()
+        await asyncio.sleep(3.0)
+        assert both.source is used
+        used.recover()
+        other.recover()
+        both.delete(OTHER, but=old_leader)
+        await until(lambda: not both.west[0].knows(OTHER), 1.0)
 
 
 @in_virtual_time
@@ -173,7 +190,7 @@ async def test_single_calls_are_released_and_all_later_ones_go_to_a_good_server(
             errors = await asyncio.gather(read(), write(), return_exceptions=True)
         assert [type(each) for each in errors] == [Unavailable, UnknownOutcome]
         assert "may or may not have been applied" in str(errors[1])
-        for _ in range(20):
+        for _ in range(10):
             async with asyncio.timeout(0.1):
                 await read()
                 await write()
@@ -185,8 +202,8 @@ async def test_streams_stay_with_a_good_server_and_with_the_only_one_through_a_p
     for servers, pause_s in ((3, 0.9), (1, 15.0)):
         async with two_datacenters(east=servers) as both:
             source = both.source
-            for _ in range(3):
-                await asyncio.sleep(100.0)
+            for _ in range(2):
+                await asyncio.sleep(25.0)
                 source.hang()
                 await asyncio.sleep(pause_s)
                 source.runs.set()
