@@ -168,6 +168,12 @@ KINDS: Final[Mapping[str, Kind]] = {
         "The server reaches etcd, but too few of the other servers that use it. So it does not lead.",
         "Open the server port and the gossip port between the servers, and check -retry-join. Two clusters need two values of etcd.prefix.",
     ),
+    "watch_refused": Kind(
+        "access",
+        False,
+        "A watch may not read what it watches, so its handler does not run.",
+        "Give the watch a token that may read it, and run rostra reload.",
+    ),
     "source_silent": Kind(
         "sources",
         False,
