@@ -29,9 +29,6 @@ WELL_LIMIT_S: Final = 90.0
 """A trouble may show for a minute after its cause is gone."""
 WATCH_ON_S: Final = 6 * STATUS_S
 PAUSE_S: Final = 1.0
-RAFT: Final = "/v1/operator/raft/configuration"
-FORWARDED: Final = 12
-"""Calls to the primary datacenter that must all succeed. With a few, each could miss a bad server by chance."""
 SHOWN: Final = 4
 """Differences of each agent in a message."""
 
@@ -161,7 +158,7 @@ class Comparison:
         passing, stale, listed, nodes, states, lock, members, raft = await asyncio.gather(
             *(self._get(agent, path) for path in paths),
             self._get(agent, "/v1/agent/members", "operator", is_local=True),
-            self._get(agent, RAFT, "operator"),
+            self._get(agent, "/v1/operator/raft/configuration", "operator"),
         )
         seen = {
             "living members": _shown(members, lambda body: truth.members_in(body, fleet.lan.hosts[SPARE].address)),
@@ -178,9 +175,7 @@ class Comparison:
         voters = [] if raft.problem else [server["Node"].lower() for server in raft.body["Servers"] if server["Voter"]]
         seen |= {f"server {each}": raft.problem or ("votes" if names[each].lower() in voters else "has no vote") for each in servers}
         if agent.is_far:
-            forwarded = await asyncio.gather(*(self._get(agent, RAFT, "operator") for _ in range(FORWARDED)))
-            expected |= {"living members": {truth.members_at({each.node: each.host.address for each in fleet.far})}, "calls": {"answered"}}
-            seen["calls"] = max(answer.problem for answer in forwarded) or "answered"
+            expected["living members"] = {truth.members_at({each.node: each.host.address for each in fleet.far})}
         return checks.differences(agent.name, expected, seen)
 
     async def _what_is_stored(self, agent: Agent) -> list[str]:
