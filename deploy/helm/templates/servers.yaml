@@ -28,9 +28,8 @@ etcd:
   {{- end }}
   {{- end }}
 leave_on_terminate: true  # a pod of a Deployment does not come back under its name
-{{- else }}
-bootstrap_expect: {{ $servers.replicas }}
 {{- end }}
+bootstrap_expect: {{ $servers.replicas }}
 {{- end }}
 
 {{- $servers := .Values.servers }}

@@ -115,9 +115,9 @@ def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_j
     invited.kill()
     is_well(twin.serves())
 
-    first.cli("node", "remove", "s4")
-    assert first.voters() == {"s1"}
-    assert [each["Node"] for each in first.api.get("/v1/acl/nodes").json()] == ["s1"]
+    assert "revoke its login" in twin.cli("node", "remove", "s1")  # the leader
+    eventually(lambda: twin.voters() == {"s4"}, SOON_S)
+    assert [each["Node"] for each in twin.api.get("/v1/acl/nodes").json()] == ["s4"]
 
     stranger.start(f"-init-from={other}/cluster.json", "-etcd-prefix=/other/")
     eventually(lambda: "took the secrets from the log" in stranger.output, SOON_S)

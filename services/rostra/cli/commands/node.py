@@ -81,7 +81,7 @@ def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
     if done["Server"]:
         yield (
             "It was a server, and knew every secret. If it is in the wrong hands, run rostra rotate authority and rostra rotate token, "
-            "revoke all invitations, and replace all other tokens"
+            "revoke all invitations, and replace all other tokens. If the log is on etcd, first revoke its login there"
         )
 
 
