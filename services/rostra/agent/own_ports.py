@@ -36,7 +36,7 @@ class OwnPorts:
 
     def __init__(self) -> None:
         ports, paths = _listeners()
-        self._ports = sorted(ports)
+        self._ports = sorted(port for port in ports if not _is_closed(port))  # the others cannot be judged on this system
         self._paths = sorted(filter(os.path.exists, paths))
         self._on_all_addresses = [port for port in self._ports if is_unspecified(port.host)]
         self._had_network = bool(self._on_all_addresses) and _has_network() is True

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -158,6 +159,20 @@ def test_a_server_that_leaves_is_missed_until_it_returns_or_fewer_are_intended(t
         fleet.start()
         becomes_well(*fleet.servers)
         assert "trouble begins" not in fleet.output, "a start, a leave and an election are no troubles"
+
+
+def test_old_views_of_another_datacenter_are_a_warning(tmp_path: Path) -> None:
+    near = Fleet(tmp_path, AGENTS, block=BLOCK + 4, servers=1)
+    far = Fleet(tmp_path, ROLES_APART, block=BLOCK + 5, servers=1, datacenter="dc2")
+    (here,), (there,) = near.servers, far.servers
+    with near.running(), far.running():
+        here.cli("join", "-wan", f"{there.address}:{far.ports.serf_wan}")
+        eventually(lambda: here.dns.addresses("consul.service.dc2.consul") == [there.address], BACK_S)
+        becomes_well(here, there)
+        there.running["catalog"].send(signal.SIGSTOP)
+        says(here, "sync", "warning", "The datacenter is dc2", since=time.monotonic())
+        there.running["catalog"].send(signal.SIGCONT)
+        becomes_well(here, there)
 
 
 def test_a_process_that_has_lost_its_network_is_noticed(tmp_path: Path) -> None:

@@ -31,6 +31,7 @@ BACKUP_GRACE_S: Final = 60
 MOST_NAMES: Final = 3
 """Of nodes in one verdict."""
 FORBIDDEN: Final = "The token may not see this."
+ON_ETCD: Final = "The log is on etcd."
 CHECK_ETCD: Final = (
     "Check that etcd is healthy, has space, and lets the servers in: etcdctl endpoint status. A server's log names the cause."
 )
@@ -91,7 +92,7 @@ def of_servers(cluster: Fields, unreached: str) -> Verdict:
         return Verdict(state, f"This node reaches no server: {unreached.removeprefix(FOR_CLIENTS)}.", advice)
     if state is State.CRITICAL:
         if cluster["on_etcd"]:
-            return Verdict(state, f"{text} The log is on etcd.", CHECK_ETCD)
+            return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD)
         if sum(each["serf_status"] == MemberStatus.ALIVE.value for each in cluster["servers"]) >= cluster["needed"]:
             advice = "Enough servers run. Check that they reach each other's server port, and that none is missing here. Read their logs."
             return Verdict(state, text, advice)
@@ -104,7 +105,9 @@ def of_servers(cluster: Fields, unreached: str) -> Verdict:
             steps.append(f"Start or add the missing servers. If fewer are intended: {SET_MIN_QUORUM}={cluster['voters']}.")
         return Verdict(state, text, " ".join(steps))
     if state is State.UNKNOWN:
-        return forbidden("operator:read") if "operator" in cluster["hidden"] else unanswered("the leader does not answer")
+        if "operator" in cluster["hidden"]:
+            return forbidden("operator:read")
+        return Verdict(state, f"{text} {ON_ETCD}", CHECK_ETCD) if cluster["on_etcd"] else unanswered("the leader does not answer")
     return Verdict(state, text)
 
 

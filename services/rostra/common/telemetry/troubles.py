@@ -50,4 +50,5 @@ def forget_all() -> None:
 
 def _short(text: str) -> str:
     """A name from gossip need not be valid Unicode."""
-    return text[:MAX_DETAILS_CHARACTERS].encode(errors="replace").decode()
+    short = text if len(text) <= MAX_DETAILS_CHARACTERS else f"{text[: MAX_DETAILS_CHARACTERS - 3]}..."
+    return short.encode(errors="replace").decode()

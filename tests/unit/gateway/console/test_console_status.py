@@ -66,11 +66,11 @@ def test_a_server_that_does_not_vote_yet_does_not_count():
     assert (found["state"], found["voters"], found["expected_voters"]) == ("warning", 2, 3)
 
 
-@pytest.mark.parametrize("unreached", ["", "No cluster leader"])
-def test_on_etcd_one_server_is_enough_and_the_advice_names_etcd(unreached):
+@pytest.mark.parametrize(("is_led", "unreached"), [(False, ""), (False, "No cluster leader"), (True, "")])
+def test_on_etcd_one_server_is_enough_and_the_advice_names_etcd(is_led, unreached):
     servers = [with_tags("s1", engine="etcd", port="8300"), member("s2")]
     assert by_autopilot(state(server("s2"), spare=1), (), servers)["text"] == "1 of 2 servers may fail."
-    advice = verdicts.of_servers(seen(by_gossip(servers, is_led=False, shows_servers=True)), unreached).advice
+    advice = verdicts.of_servers(seen(by_gossip(servers, is_led=is_led, shows_servers=True)), unreached).advice
     assert ("etcd" in advice, "each other" in advice) == (True, False)
 
 
