@@ -47,6 +47,8 @@ class _Call:
     body: bytes
     may_be_done: bool = False
     failure: str = "no connection in time"
+    last_error: str = ""
+    """The last error that the agent has answered. A later try may end without an answer."""
 
     @property
     def name(self) -> str:
@@ -130,7 +132,7 @@ class Http:
             call.may_be_done = was_maybe_done
         elif answer.status != 500 or not any(part in text for part in UNKNOWN):
             return answer
-        call.failure = f"{answer.status} {text}"
+        call.failure = call.last_error = f"{answer.status} {text}"
         return None
 
     def _connections(self) -> Pool:
@@ -149,6 +151,8 @@ class Http:
 
     def _failed(self, call: _Call) -> NotReachable:
         text = f"{call.name}: {self._agent.url}: {call.failure}"
+        if call.last_error not in ("", call.failure):
+            text += f" (before that: {call.last_error})"
         if call.may_be_done and call.method != "GET":
             return OutcomeUnknown(f"{text}; it may have been done")
         return NotReachable(text)
