@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from rostra.client.http import UNDONE
 from tests.support.waiting import eventually
 
 from ..harness.deployment import TRUSTING, Deployment
@@ -35,3 +36,6 @@ def test_the_datacenter_that_is_asked_decides(start_dev) -> None:
     for path in ELSEWHERE:
         assert (status(one, "dc1", f"/v1/{path}?dc=dc2"), status(one, "dc2", f"/v1/{path}")) == (REFUSED, REFUSED), path
     assert {path: status(one, "dc2", f"/v1/{path}?dc=dc2") for path in HERE} == dict.fromkeys(HERE, REFUSED)
+    two.kill()
+    unchecked = ask(one, "not seen before", "/v1/kv/there?dc=dc2", within_s=30.0)
+    assert (unchecked.status_code, any(text in unchecked.text for text in UNDONE)) == (500, True), unchecked.text
