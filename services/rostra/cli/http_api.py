@@ -10,7 +10,7 @@ import json
 import os
 import re
 import socket
-from collections.abc import Container, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
 from rostra.cli import http_wire
@@ -134,12 +134,24 @@ class Api:
         with self._explained(doing), self._connect(timeout_s=None) as connection:
             yield from self._ask(connection, "GET", path, doing, query).parts()
 
-    def block(self, path: str, doing: str, index: int, query: Query | None = None, *, may_be_missing: bool = False) -> tuple[int, Any]:
+    def block(
+        self,
+        path: str,
+        doing: str,
+        index: int,
+        query: Query | None = None,
+        *,
+        may_be_missing: bool = False,
+        check: Callable[[Answer], None] | None = None,
+    ) -> tuple[int, Any]:
         """A blocking query: the index of the answer, and the answer, once it is another than that of ``index`` or some minutes have
-        passed. ``index`` 0 does not block. With ``may_be_missing``, the answer is ``None`` for what does not exist."""
+        passed. ``index`` 0 does not block. With ``may_be_missing``, the answer is ``None`` for what does not exist. ``check`` may
+        raise an error for an answer."""
         asked = {**(query or {}), **({"index": str(index)} if index else {})}
         accepted = (OK, NOT_FOUND) if may_be_missing else (OK,)
         answer = self.ask("GET", path, doing, asked, accepted=accepted, timeout_s=BLOCK_TIMEOUT_S if index else TIMEOUT_S)
+        if check is not None:
+            check(answer)
         try:
             return int(answer.headers.get("x-consul-index", "0")), json.loads(answer.body) if answer.status == OK else None
         except ValueError:

@@ -178,9 +178,10 @@ def test_a_watch_sees_what_its_token_may_read_without_an_http_port(tmp_path: Pat
         assert handlers.got("root", 1) == [None]
         node.api.put("/v1/kv/a", "1").raise_for_status()
         assert handlers.got("root", 2)[1][0]["Key"] == "a"
-        assert handlers.got("anonymous", 1) == [{}]
+        node.running["core"].wait_for_line("cannot read.*services.*has no token")
         node.running["core"].wait_for_line("cannot read.*nodes.*403 ACL not found")
         assert not (tmp_path / "unknown").exists()
+        assert not (tmp_path / "anonymous").exists()
         assert "s3cret" not in node.output
 
 

@@ -16,6 +16,8 @@ from rostra.cli.commands import watch
 
 from .conftest import FakeAgent, Rostra, Server
 
+HIDDEN = {"what the anonymous token may read": []}
+
 
 class Scripted:
     """An agent whose answers are a list of (status, index, document), one for each read in turn; the last asks the watch to end by
@@ -38,6 +40,8 @@ class Scripted:
                 body = json.dumps(document).encode()
                 self.send_response(status)
                 self.send_header("X-Consul-Index", str(index))
+                if document == HIDDEN:
+                    self.send_header("X-Rostra-Needs-Token", "true")
                 self.send_header("Content-Length", str(len(body)))
                 self.end_headers()
                 self.wfile.write(body)
@@ -77,6 +81,13 @@ def test_the_handler_runs_for_each_answer_that_is_another(follow) -> None:
     asked, seen, _ = follow([(200, 7, {"a": []}), (200, 7, {"a": []}), (200, 9, {"a": []}), (200, 12, {"b": ["x"]}), END])
     assert seen == ['7 {"a":[]}', '12 {"b":["x"]}', '99 {"end":[]}']
     assert asked == [None, "7", "7", "9", "12"]
+
+
+def test_an_answer_that_lacks_something_for_the_want_of_a_token_is_an_error_with_advice(follow) -> None:
+    asked, seen, errors = follow([(200, 7, {"a": []}), (200, 8, HIDDEN), END])
+    assert (asked, seen) == ([None, "7", None], ['7 {"a":[]}', '99 {"end":[]}'])
+    assert "the watch has no token" in errors
+    assert "CONSUL_HTTP_TOKEN" in errors
 
 
 def event(name: str) -> dict[str, str]:

@@ -2,6 +2,7 @@
 
 ``lookup``      the topics that an answer needs, and how it is made from them
 ``read``        a prepared read; ``key_get`` is one of a single key, ``key_values`` the JSON of keys
+``anonymous``   whether an answer is incomplete because its request has no token
 ``batches``     reads that share a barrier
 ``reads``       the answer to a read: cached, rendered at once, or in slices
 ``resultsets``  the current answer to each read, and its index

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Topic
 from rostra.gateway.http.request import ReadOptions
+from rostra.gateway.reads.anonymous import TokenNeed
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.resultsets import ResultSet, Variant
 
@@ -14,7 +15,21 @@ from rostra.gateway.reads.resultsets import ResultSet, Variant
 class Read:
     """One prepared read. All reads with the same lookup and filter share ``results``."""
 
-    __slots__ = ("consistency", "gzip", "is_cached", "lookup", "match", "near", "options", "pretty", "results", "text", "topics", "variant")
+    __slots__ = (
+        "consistency",
+        "gzip",
+        "is_cached",
+        "lookup",
+        "match",
+        "near",
+        "options",
+        "pretty",
+        "results",
+        "text",
+        "token_need",
+        "topics",
+        "variant",
+    )
 
     def __init__(
         self,
@@ -29,6 +44,7 @@ class Read:
         cacheable: bool = False,
         near: str = "",
         gzip: bool = False,
+        token_need: TokenNeed = TokenNeed.NEVER,
     ) -> None:
         self.lookup = lookup
         self.topics = topics or lookup.topics
@@ -40,11 +56,12 @@ class Read:
         self.pretty = pretty
         self.near = near
         self.gzip = gzip
+        self.token_need = token_need
         self.is_cached = cacheable and options.cached
         self.consistency = Consistency.STALE if self.is_cached else options.consistency
         """Consistency to request from the views. ``?cached`` reads the view as it is: like Consul's cache, it is kept up to date in the
         background (https://developer.hashicorp.com/consul/api-docs/features/caching)."""
-        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value)
+        self.variant: Variant = (pretty, gzip, self.is_cached, options.consistency.value, token_need)
         """Key of this read's responses in ``results.encoded_responses``."""
 
     def at(self, contact: Contact) -> Read:
@@ -54,4 +71,4 @@ class Read:
             return self
         options = replace(self.options, consistency=Consistency.DEFAULT, max_stale_s=0.0)
         return Read(self.lookup, self.results, options, topics=self.topics, text=self.text, match=self.match, pretty=self.pretty,
-                    near=self.near, gzip=self.gzip)  # fmt: skip
+                    near=self.near, gzip=self.gzip, token_need=self.token_need)  # fmt: skip

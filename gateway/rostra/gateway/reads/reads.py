@@ -25,6 +25,7 @@ from rostra.gateway.http.answer import FILTERED, Answer, Header, encode, error_a
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import ReadOptions
+from rostra.gateway.reads.anonymous import need_headers, token_need
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
@@ -62,7 +63,7 @@ def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
 
 def read_answer(read: Read, body: bytes, reading: Reading) -> Answer:
     """The answer of a read that succeeded."""
-    headers: list[Header] = []
+    headers = [*need_headers(read.token_need, reading.views)]
     contact = reading.contact
     if any(map(_hides, reading.views)):
         headers.append(FILTERED)
@@ -130,15 +131,17 @@ class Reads:
         near: str = "",
         gzip: bool = False,
         rights: Rights = EVERYBODY,
+        has_filter: bool = False,
     ) -> Read:
-        """Prepares a read. ``match`` is a filter expression and its compiled form. ``rights`` decide what the answer shows."""
+        """Prepares a read. ``match`` is a filter expression and its compiled form. ``rights`` decide what the answer shows.
+        ``has_filter``: the request has an expression, which ``match`` or the lookup applies."""
         text, predicate = match or ("", None)
         topics = rights.see(lookup.topics)
         render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, predicate)  # noqa: E731
         results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since)
-        return Read(
-            lookup, results, options, topics=topics, text=text, match=predicate, pretty=pretty, cacheable=cacheable, near=near, gzip=gzip
-        )
+        need = token_need(rights, topics, has_filter=has_filter)
+        return Read(lookup, results, options, topics=topics, text=text, match=predicate, pretty=pretty, cacheable=cacheable, near=near,
+                    gzip=gzip, token_need=need)  # fmt: skip
 
     async def answer(self, read: Read, *, may_block: bool = True) -> Answer:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
@@ -170,7 +173,8 @@ class Reads:
         if present is None:
             answer = read_answer(read, results.formatted_body(read.pretty), reading)
         else:
-            answer = present(results.body, read.pretty, contact_headers(results.index, reading.contact))
+            headers = (*need_headers(read.token_need, reading.views), *contact_headers(results.index, reading.contact))
+            answer = present(results.body, read.pretty, headers)
         if not read.gzip or len(answer.body) < MIN_BYTES:
             return answer
         packed = results.compressed_bodies.get(read.pretty)

@@ -49,8 +49,8 @@ NO_LOAD: Final = -1
 """A load number that no view has."""
 
 
-Variant: TypeAlias = tuple[bool, bool, bool, int]
-"""What the responses of one result set differ by: indented, compressed, cached, and the requested ``Consistency`` (its value)."""
+Variant: TypeAlias = tuple[bool, bool, bool, int, int]
+"""What the responses of one result set differ by: indented, compressed, cached, the requested ``Consistency`` and the ``TokenNeed``."""
 
 
 Signal: TypeAlias = Callable[[Sequence[View]], int] | None

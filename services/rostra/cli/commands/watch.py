@@ -16,11 +16,11 @@ from typing import Final
 from rostra.cli import exits
 from rostra.cli.child import Child, command_line
 from rostra.cli.flags import Parser, add_server_flags
-from rostra.cli.http_api import Api
+from rostra.cli.http_api import Answer, Api
 from rostra.cli.output import complain, print_json, reason_of
-from rostra.common.watches.follower import INDEX_VARIABLE, Follower
+from rostra.common.watches.follower import INDEX_VARIABLE, NEEDS_TOKEN_HEADER, NO_TOKEN, Follower
 from rostra.common.watches.types import TYPES, Watched
-from rostra.errors import RostraError
+from rostra.errors import PermissionDenied, RostraError
 
 RETRY_S: Final = 5.0
 RETRY_MAX_S: Final = 180.0
@@ -70,7 +70,7 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
     """Runs the program with each document until it fails. A query that fails is tried again."""
     while True:
         try:
-            index, answer = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True)
+            index, answer = api.block(follower.path, doing, follower.index, follower.query, may_be_missing=True, check=_require_whole)
         except RostraError as error:
             delay_s = follower.failed()
             complain(f"Watch errored: {error}; next attempt in {delay_s:g} s")
@@ -78,6 +78,11 @@ def _follow(api: Api, follower: Follower, doing: str, command: Sequence[str]) ->
             continue
         if (document := follower.take(index, answer)) and (code := _handle(command, document, index)) != exits.OK:
             return code
+
+
+def _require_whole(answer: Answer) -> None:
+    if NEEDS_TOKEN_HEADER in answer.headers:
+        raise PermissionDenied(f"{NO_TOKEN}, so the program is not run. Give -token, or set CONSUL_HTTP_TOKEN")
 
 
 def _handle(command: Sequence[str], document: bytes, index: int) -> int:

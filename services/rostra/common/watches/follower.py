@@ -9,6 +9,9 @@ from typing import Any, Final
 from rostra.common.watches.types import EVENT, TYPES, Watched, view_of
 
 INDEX_VARIABLE: Final = "CONSUL_INDEX"
+NEEDS_TOKEN_HEADER: Final = "x-rostra-needs-token"  # noqa: S105 (the name of a header)
+"""An answer with this header is a failure: a handler would take it for the whole state, and could empty a proxy's list."""
+NO_TOKEN: Final = "the watch has no token, and the anonymous token may not read all that it watches"  # noqa: S105 (an error text)
 SEEN_MAX: Final = 4096
 """IDs of events that are remembered: several times as many as an agent remembers."""
 

@@ -17,9 +17,10 @@ from prometheus_client import Counter, Gauge
 
 from rostra.common.http_exchange import ExchangeError, Response, Tail, exchange, request_bytes
 from rostra.common.part import Part
-from rostra.common.watches.follower import Follower
+from rostra.common.telemetry import troubles
+from rostra.common.watches.follower import NEEDS_TOKEN_HEADER, NO_TOKEN, Follower
 from rostra.common.watches.plans import Plan
-from rostra.errors import Unavailable
+from rostra.errors import PermissionDenied, Unavailable
 from rostra.local.checks.dialing import Dialer, Streams
 from rostra.local.watches.handlers import handle
 
@@ -30,7 +31,7 @@ SLOW_S: Final = 60.0
 """A handler that runs this long is logged, because its watch sees no change until it has ended."""
 THREAD_BYTES: Final = 100_000
 """Larger answers are converted in a thread."""
-OK, NOT_FOUND = 200, 404
+OK, FORBIDDEN, NOT_FOUND = 200, 403, 404
 
 RUNS: Final = Counter("rostra_watch_handler_runs", "Runs of the handlers of watches, by outcome: success or failure", ["type", "outcome"])
 QUERY_FAILURES: Final = Counter("rostra_watch_query_failures", "Queries of watches that failed, and are tried again", ["type"])
@@ -62,10 +63,12 @@ class Watches(Part):
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._reloaded.clear()
-                watches = [tasks.create_task(self._follow(plan, tasks), name="watch") for plan in self._plans]
+                plans = self._plans
+                watches = [tasks.create_task(self._follow(plan, tasks), name="watch") for plan in plans]
                 await self._reloaded.wait()
-                for watch in watches:
+                for watch, plan in zip(watches, plans, strict=True):
                     watch.cancel()
+                    troubles.clear("watch_refused", source=plan)
 
     async def stop(self) -> None:
         self._dialer.close()
@@ -80,12 +83,15 @@ class Watches(Part):
             await self._wait_for_handler(plan)
             try:
                 index, document = await self._ask(plan, follower)
-            except (OSError, ExchangeError, Unavailable) as error:
+            except (OSError, ExchangeError, Unavailable, PermissionDenied) as error:
+                if isinstance(error, PermissionDenied):
+                    troubles.report("watch_refused", f"Watch {_fields(plan)['watch']}: {error}.", source=plan)
                 failures.inc()
                 pause_s = follower.failed()
                 log.error("watch cannot read", extra={**_fields(plan), "error": error, "retry_in_s": pause_s})
                 await asyncio.sleep(pause_s)
                 continue
+            troubles.clear("watch_refused", source=plan)
             if document:
                 await self._wait_for_handler(plan)  # the same watch may be written twice
                 self._handlers[plan] = tasks.create_task(self._handle(plan, index, document), name="watch handler")
@@ -104,7 +110,9 @@ class Watches(Part):
         await exchange(await self._connect(), request_bytes("GET", f"{follower.path}?{query}", headers), response, limit=None)
         index = response.headers.get("x-consul-index", "")
         if response.status not in (OK, NOT_FOUND) or not index.isdigit():
-            raise ExchangeError(f"{response.status} {response.tail.text.strip()}")
+            raise (PermissionDenied if response.status == FORBIDDEN else ExchangeError)(f"{response.status} {response.tail.text.strip()}")
+        if NEEDS_TOKEN_HEADER in response.headers:
+            raise PermissionDenied(NO_TOKEN)
         if not response.is_complete:
             raise ExchangeError("the answer is incomplete")
 

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec import Struct, field
 
+from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Resource
 from rostra.common.model.events import Event, encode_event
 from rostra.common.patterns import Pattern, PatternError, compile_pattern
@@ -21,6 +22,7 @@ from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer, HttpError
 from rostra.gateway.http.render import required
 from rostra.gateway.http.request import Request
+from rostra.gateway.reads.anonymous import NEEDS_TOKEN, is_anonymous
 
 LISTED: Final = 256
 """Most events in an answer: as many as an agent remembers."""
@@ -81,7 +83,12 @@ class EventEndpoints(Subject):
                         while not (later := await _selected(await anext(arriving), patterns)):
                             pass
                         events = [*events, *later][-LISTED:]
-        return self._json(request, [_record(event) for event in events], ((b"X-Consul-Index", b"%d" % index_of(events)),))
+        headers = [(b"X-Consul-Index", b"%d" % index_of(events)), *([NEEDS_TOKEN] if _needs_token(request.rights.caller, name) else [])]
+        return self._json(request, [_record(event) for event in events], headers)
+
+
+def _needs_token(caller: Caller, name: str) -> bool:
+    return is_anonymous(caller) and not (caller.allows(Resource.EVENT, READ, name) if name else caller.allows_all(Resource.EVENT, READ, ""))
 
 
 def _pattern(request: Request, name: str) -> Pattern | None:

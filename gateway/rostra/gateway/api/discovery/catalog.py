@@ -115,7 +115,15 @@ class CatalogReads:
         gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty = is_pretty(request, self._settings)
         return self._reads.prepare(
-            lookup, options, match=match, pretty=pretty, cacheable=cacheable, near=near, gzip=gzip, rights=request.rights
+            lookup,
+            options,
+            match=match,
+            pretty=pretty,
+            cacheable=cacheable,
+            near=near,
+            gzip=gzip,
+            rights=request.rights,
+            has_filter=bool(text),
         )
 
 

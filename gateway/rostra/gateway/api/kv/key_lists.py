@@ -17,6 +17,7 @@ from rostra.gateway.api.kv.key_requests import key_of, separator_of
 from rostra.gateway.http.answer import JSON, VARY, Answer, HttpError, StreamedAnswer
 from rostra.gateway.http.encoding import indent_json, join_list
 from rostra.gateway.http.request import Parameters, Request, parse_index
+from rostra.gateway.reads.anonymous import NEEDS_TOKEN, needs_token_below
 from rostra.gateway.reads.key_values import keys_json, list_answer, list_body, names_json
 from rostra.gateway.reads.reads import contact_headers
 
@@ -41,6 +42,8 @@ async def list_keys(keys: KeyValueClient, request: Request, consistency: Consist
         limit=_limit(parameters),
     )
     headers = contact_headers(max(1, found.index), found.contact)
+    if needs_token_below(request.rights.caller, prefix):
+        headers = (NEEDS_TOKEN, *headers)
     pieces = _pieces(found.parts, time_slice, names_only=names_only)
     nothing: list[bytes] = []
     first, second = await anext(pieces, nothing), await anext(pieces, nothing)

@@ -25,6 +25,7 @@ from rostra.gateway.http.answer import Answer, Header, HttpError, StreamedAnswer
 from rostra.gateway.http.body_limits import BodyLimit
 from rostra.gateway.http.render import is_pretty
 from rostra.gateway.http.request import READ_PARAMETERS, ReadOptions, Request, check_read_parameters
+from rostra.gateway.reads.anonymous import needs_token_below
 from rostra.gateway.reads.key_get import KeyGet
 from rostra.gateway.reads.read import Read
 from rostra.views.reader import Outcome
@@ -65,7 +66,7 @@ class KeyEndpoints(Subject):
         parameters = request.parameters
         if not is_list(parameters):
             return self._get(request, options)
-        if "limit" in parameters or "start-after" in parameters:
+        if "limit" in parameters or "start-after" in parameters or needs_token_below(request.rights.caller, key_of(request)):
             return None
         names_only = "keys" in parameters
         prefix = KeyPrefix(key_of(request), names_only, separator_of(parameters) if names_only else b"")

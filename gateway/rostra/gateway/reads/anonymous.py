@@ -1,0 +1,68 @@
+"""Finds out whether an answer is incomplete because its request has no token. Watches give no such answer to their handlers."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Sequence
+from typing import Final
+
+from rostra.common.access.caller import Caller, ReportingCaller
+from rostra.common.access.levels import Level, Resource
+from rostra.common.model.access import ANONYMOUS_TOKEN
+from rostra.common.model.keys import key_bytes, rule_prefix
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.gateway.http.answer import Header
+from rostra.views.callers import EVERYBODY, Rights
+from rostra.views.view import View
+
+NEEDS_TOKEN: Final[Header] = (b"X-Rostra-Needs-Token", b"true")
+
+
+class TokenNeed(enum.IntEnum):
+    """When the answer to a read lacks something only for the want of a token."""
+
+    NEVER = 0
+    IF_HIDDEN = 1
+    """If its views have entries that the anonymous token may not read."""
+    IF_EMPTY_OR_HIDDEN = 2
+    """Also if its views are empty: the anonymous token may not read what would appear there."""
+
+
+def token_need(rights: Rights, topics: Sequence[Topic], *, has_filter: bool) -> TokenNeed:
+    """A filter may select only what the anonymous token may read, so hidden entries mean nothing for it."""
+    if rights is EVERYBODY:  # the catalog may enforce access control before this process knows it
+        return TokenNeed.IF_HIDDEN
+    if not is_anonymous(rights.caller):
+        return TokenNeed.NEVER
+    if any(_lacks_right(rights.caller, topic) for topic in topics):
+        return TokenNeed.IF_EMPTY_OR_HIDDEN
+    return TokenNeed.NEVER if has_filter else TokenNeed.IF_HIDDEN
+
+
+def need_headers(need: TokenNeed, views: Sequence[View]) -> tuple[Header, ...]:
+    is_needed = need and any(view.hides or (need is TokenNeed.IF_EMPTY_OR_HIDDEN and not len(view)) for view in views)
+    return (NEEDS_TOKEN,) if is_needed else ()
+
+
+def needs_token_below(caller: Caller, prefix: bytes) -> bool:
+    """Whether the request has no token, and may not read all keys with this prefix."""
+    return is_anonymous(caller) and not caller.allows_all(Resource.KEY, Level.READ, rule_prefix(prefix))
+
+
+def is_anonymous(caller: Caller) -> bool:
+    """Whether access control is enforced, and neither the request nor the agent has given a token."""
+    return caller.accessor_id == ANONYMOUS_TOKEN and not isinstance(caller, ReportingCaller)
+
+
+def _lacks_right(caller: Caller, topic: Topic) -> bool:
+    match topic.kind:
+        case TopicKind.SERVICE:
+            return not (caller.allows(Resource.SERVICE, Level.READ, topic.name) and caller.allows_any(Resource.NODE, Level.READ))
+        case TopicKind.SERVICES:
+            return not caller.allows_any(Resource.SERVICE, Level.READ)
+        case TopicKind.NODES | TopicKind.CHECKS:
+            return not caller.allows_any(Resource.NODE, Level.READ)
+        case TopicKind.KEYS:
+            return needs_token_below(caller, key_bytes(topic.name))
+        case _:
+            return False
