@@ -156,8 +156,14 @@ class Etcd:
 
     def fill(self, value_bytes: int = BIG) -> None:
         """Writes until the database has reached its quota."""
-        with grpc.insecure_channel(self.leader().client) as channel:
+        with self._channel_to(self.leader()) as channel:
             fill(channel, self.user, value_bytes)
+
+    def _channel_to(self, member: Member) -> grpc.Channel:
+        if self.files is None:
+            return grpc.insecure_channel(member.client)
+        ca, key, cert = (path.read_bytes() for path in (self.files.ca, self.files.key, self.files.cert))
+        return grpc.secure_channel(member.client, grpc.ssl_channel_credentials(ca, key, cert))
 
     def make_space(self) -> None:
         """What an operator does about a full database: compact, defragment each member, end the alarm."""
