@@ -164,3 +164,15 @@ def test_a_restore_of_etcd_does_not_bring_back_secrets_that_were_replaced(site: 
 
     eventually(all_follow, SOON_S)
     assert secrets_of(server) == secrets_of(web.serves()) == present
+
+
+def test_a_server_without_a_record_that_has_missed_both_secrets_takes_them_from_the_log(site: Site) -> None:
+    """Its record ends here by a removal, as it does by itself after an hour."""
+    file = f"-init-from={init(site, 'secrets')}/cluster.json"
+    s1, s2 = site.machine("s1").start(file), site.machine("s2").start(file)
+    s2.serves().kill()
+    eventually(lambda: s1.serves().voters() == {"s1"}, SOON_S)
+    s1.cli("node", "remove", "s2")
+    s1.cli("rotate", "authority")
+    assert s2.start().serves().voters() == {"s1", "s2"}
+    eventually(lambda: secrets_of(s2) == secrets_of(s1), SOON_S)

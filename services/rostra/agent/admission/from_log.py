@@ -1,4 +1,4 @@
-"""Reads the log before the roles of a server start, where the log is not in the data folder (docs/design/admission.md#on-etcd)."""
+"""Reads the log for a server that is not a member of it yet, where the log is not in the data folder (docs/design/admission.md#on-etcd)."""
 
 from __future__ import annotations
 
@@ -98,17 +98,21 @@ class LogReader:
 
     async def check(self, papers: Papers) -> None:
         """For an admitted server whose settings may lead to another log now. It starts also while etcd is down, to report that."""
-
-        async def compare() -> None:
-            if not (found := await self._read(None)).is_empty:
-                secrets_for(found.state.store, Known((papers.fingerprint, *papers.authorities), papers.token))
-
         try:
             cluster_id = await self._log.cluster_id(ASK_S)
         except RostraError:
             return
         if cluster_id not in ("", papers.cluster_id):
-            await self._following(compare)
+            await self.secrets(papers)
+
+    async def secrets(self, papers: Papers) -> Heritage | None:
+        """The present secrets for an admitted server; None if the log is missing or empty."""
+
+        async def find() -> Heritage | None:
+            found, known = await self._read(None), Known((papers.fingerprint, *papers.authorities), papers.token)
+            return None if found.is_empty else secrets_for(found.state.store, known)
+
+        return await self._following(find) if await self.has_log() else None
 
     def _has_lease(self, name: str) -> bool:
         return fold(name) in map(fold, self._log.server_names)

@@ -10,7 +10,7 @@ import logging
 import random
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 
@@ -37,13 +37,17 @@ from rostra.common.part import Part
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members
 from rostra.errors import RostraError, Unavailable
 
+if TYPE_CHECKING:
+    from rostra.agent.admission.from_log import OpenLog
+
 log = logging.getLogger("rostra.agent")
 
 MAX_SERVERS: Final = 7
 
 
 class Renewal(Part):
-    """A part of a process. ``gossip`` is None unless that role runs here. ``token`` returns the secret of the agent's token."""
+    """A part of a process. ``gossip`` is None unless that role runs here. ``token`` returns the secret of the agent's token.
+    ``open_log`` is for the ``Reporter``."""
 
     name = "renewal"
 
@@ -54,6 +58,7 @@ class Renewal(Part):
         certificates: ProcessCertificates,
         gossip: GossipClient | None,
         token: Callable[[], str],
+        open_log: OpenLog | None = None,
     ) -> None:
         assert certificates.internal_rpc is not None
         self._settings = settings
@@ -77,7 +82,7 @@ class Renewal(Part):
         self._failures = Failures("the certificates of this node cannot be renewed")
         self._members: set[str] = set()
         is_admitted = settings.admission.is_on
-        self._reporter = Reporter(settings, identity, self._own, gossip, self._follow_files) if gossip and is_admitted else None
+        self._reporter = Reporter(settings, identity, self._own, gossip, self._follow_files, open_log) if gossip and is_admitted else None
         self._has_checked = False
         """Whether this server has compared its certificate with its secrets and its address."""
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
 from prometheus_client import Counter
@@ -32,6 +32,9 @@ from rostra.common.model.members import Member, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.telemetry import troubles
 from rostra.errors import PermissionDenied, RostraError, Unavailable
+
+if TYPE_CHECKING:
+    from rostra.agent.admission.from_log import OpenLog
 
 log = logging.getLogger("rostra.agent")
 
@@ -73,9 +76,17 @@ def note_renewal(own: Certificates) -> None:
 
 class Reporter:
     """It has no timer: the owner calls ``look``. ``load`` loads the files of the node into this process. Whoever writes them holds
-    ``files``."""
+    ``files``. ``open_log`` is for a server whose log is not in its data folder."""
 
-    def __init__(self, settings: Settings, identity: Identity, own: Certificates, gossip: GossipClient, load: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        identity: Identity,
+        own: Certificates,
+        gossip: GossipClient,
+        load: Callable[[], None],
+        open_log: OpenLog | None,
+    ) -> None:
         self.times = ReportTimes(random.Random())
         self.files = asyncio.Lock()
         self._settings = settings
@@ -83,6 +94,8 @@ class Reporter:
         self._own = own
         self._gossip = gossip
         self._load = load
+        self._open_log = open_log
+        """None after the first answer: a server that is removed while it runs must not return by itself."""
         self._keys = NodeKeys(settings)
         self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
         self._epoch = self._papers().epoch
@@ -132,7 +145,10 @@ class Reporter:
                 note_renewal(self._own)
         except (RostraError, OSError) as error:
             self._failed(error)
+            if isinstance(error, PermissionDenied) and self._is_refused_for_long() and not self._sees_others:
+                await self._take_from_log()
             return False
+        self._open_log = None
         self._failures.end()
         self._refused_since = None
         troubles.clear(REFUSED)
@@ -143,12 +159,29 @@ class Reporter:
         self.times.answered(time.monotonic(), has_learned=self._epoch != before)
         return self._epoch != before
 
+    async def _take_from_log(self) -> None:
+        """A server without a record gets no secrets at the admission port. With old secrets it cannot store one either, because it
+        must meet the other servers first."""
+        if self._open_log is None:
+            return
+        try:
+            async with self._open_log(self._identity.datacenter) as reader:
+                secrets = await reader.secrets(self._papers())
+            if secrets is not None and secrets.epoch > self._epoch:
+                await self._store(Answer(heritage=secrets, epoch=secrets.epoch, authorities=secrets.fingerprints))
+        except (RostraError, OSError) as error:
+            log.warning("the secrets cannot be taken from the log", extra={"reason": error})
+
+    def _is_refused_for_long(self) -> bool:
+        """A new server is refused until it has stored its record."""
+        return self._refused_since is not None and time.monotonic() - self._refused_since > PATIENCE_S
+
     def _failed(self, error: Exception) -> None:
         now = time.monotonic()
         self.times.failed(now)
         if isinstance(error, PermissionDenied):
             self._refused_since = self._refused_since or now
-            if not self._identity.server or now - self._refused_since > PATIENCE_S:  # a new server stores its record itself
+            if not self._identity.server or self._is_refused_for_long():
                 troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()

@@ -50,7 +50,7 @@ def load_early(roles: Sequence[str]) -> None:
 
 
 def outside_log(settings: Settings) -> OpenLog | None:
-    """For ``enter``. None unless this process admits a server whose log is not in its data folder."""
+    """None unless this process admits a server whose log is not in its data folder."""
     if not (settings.admission.is_on and settings.server.enabled and settings.etcd.is_on and "gossip" in settings.roles.run):
         return None
     from rostra.agent.compose.etcd import open_log
@@ -130,7 +130,8 @@ def _build_renewal(assembly: Assembly) -> None:
 
     tokens, wiring = assembly.tokens, assembly.wiring
     gossip = assembly.gossip() if wiring.is_here("gossip") else None
-    renewal = Renewal(assembly.settings, assembly.identity, wiring.certificates, gossip, lambda: tokens.for_agent if tokens else "")
+    settings, identity = assembly.settings, assembly.identity
+    renewal = Renewal(settings, identity, wiring.certificates, gossip, lambda: tokens.for_agent if tokens else "", outside_log(settings))
     assembly.parts.append(renewal)
 
 

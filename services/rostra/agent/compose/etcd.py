@@ -68,7 +68,7 @@ def build_on_etcd(assembly: Assembly) -> EtcdRole:
 
 @asynccontextmanager
 async def open_log(settings: Settings, datacenter: str) -> AsyncIterator[LogReader]:
-    """The log on etcd, for an admitted server whose roles have not started."""
+    """The log on etcd, for an admitted server that has no lease yet."""
     from rostra.agent.admission.from_log import LogReader  # it imports the catalog
 
     restrict_grpc(settings.tls)
