@@ -39,6 +39,7 @@ from rostra.agent.folder import DataFolder
 from rostra.agent.process import EXIT_FAILED, EXIT_OK, Process
 from rostra.agent.signals import hold_signals, ignore_signals, on_signals
 from rostra.agent.supervision import Manager, SupervisionPart
+from rostra.agent.vitals import Vitals
 from rostra.agent.workers import end_with_parent
 from rostra.common.access.modes import enforces
 from rostra.common.model.identity import Identity
@@ -183,6 +184,7 @@ class _Agent:
         )
         assembly = Assembly(settings, identity, wiring, control, folder, node_enforces)
         parts, doors = compose(assembly)
+        parts = [*parts, Vitals(assembly.measures)]
         etcd = assembly.etcd_files
         if certificates.all or (etcd and etcd.lifetimes):
             tags = gossip if wiring.reaches("gossip") else None

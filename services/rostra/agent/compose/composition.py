@@ -22,7 +22,6 @@ from rostra.agent.doors.rights import ask_catalog
 from rostra.agent.process import Door as ProcessDoor
 from rostra.agent.process import Role
 from rostra.agent.tokens import AgentTokens
-from rostra.agent.vitals import Vitals
 from rostra.common.model.addresses import host_port
 from rostra.common.rpc.rates import RateSettings
 from rostra.v1 import gossip_pb2_grpc
@@ -89,7 +88,6 @@ def compose(assembly: Assembly) -> tuple[Sequence[Role], Sequence[ProcessDoor]]:
         build_answering(assembly)
     if "consensus" in run or "catalog" in run:  # an import blocks the event loop, and Raft must not wait for it
         load_early(run)
-    assembly.parts.append(Vitals(assembly.measures))
     assembly.control.roles = assembly.parts
     return assembly.parts, build_doors(assembly)
 
