@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,10 +14,12 @@ from tests.support.waiting import Stopwatch, eventually
 
 from ..consensus.servers import Server, started
 from ..harness import etcd as harness
-from .cluster import PREFIX, both, on_etcd
+from .cluster import PREFIX, USER, both, on_etcd
 from .test_upkeep import store
 
 pytestmark = [pytest.mark.process, pytest.mark.interop("etcd", "etcdctl", "etcdutl")]
+
+STOPS = "etcd no longer has entry"
 
 
 def nodes(server: Server) -> set[str]:
@@ -31,6 +34,7 @@ def register(server: Server, name: str) -> int:
 def test_servers_wait_for_a_decision_and_then_begin_anew_from_the_backup(tmp_path: Path) -> None:
     with both(tmp_path) as (etcd, servers):
         first = servers["s1"]
+        etcd.switch_auth_on(PREFIX, *USER)  # etcd holds a call with a login token from before the restore for ever
         assert register(first, "before") == 200
         etcd.save(tmp_path / "backup")
         assert register(first, "after") == 200
@@ -61,8 +65,10 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
         started(on_etcd(tmp_path, etcd, flags, count=2)) as servers,
         ThreadPoolExecutor(4) as writers,
     ):
-        restarted, waiting = servers.all
         for number in range(sized(2, full=30)):
+            restarted = servers.wait_for_leader()
+            (waiting,) = (server for server in servers.all if server is not restarted)
+            stops = waiting.running().output.count(STOPS)
             prefix, backup = f"{number}/", tmp_path / f"backup-{number}"
             store(waiting, f"{prefix}kept")
             etcd.save(backup)
@@ -72,8 +78,8 @@ def test_no_two_serving_servers_differ_after_a_restore_and_the_restart_of_one(tm
             restarted.kill()
             etcd.restore(backup)
             restarted.start()
-            eventually(lambda stops=number + 1: waiting.running().output.count("no longer has entry") >= stops, 30, "the other one stops")
-            list(writers.map(lambda key: store(restarted, key), new))
+            eventually(lambda waiting=waiting, stops=stops: waiting.running().output.count(STOPS) > stops, 30, "the other one stops")
+            list(writers.map(partial(store, restarted), new))
             expected, watch = new | {f"{prefix}kept"}, Stopwatch()
             while watch.elapsed_s < 2 * RESTORED_S:  # it looks at etcd again
                 assert keys(waiting, prefix) in (None, expected), f"round {number}"

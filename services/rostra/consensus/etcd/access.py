@@ -40,6 +40,8 @@ class Access(Protocol):
     """When etcd last answered, by the clock of the event loop."""
     refusal: str
     """Why etcd has refused this server's user. It stays until a caller empties it."""
+    is_stuck: bool
+    """Whether etcd has answered no call about keys within the hold time, nor since. It may still renew leases."""
 
     async def range(self, request: wire_pb2.RangeRequest, *, within_s: float = HOLD_S) -> wire_pb2.RangeResponse: ...
 

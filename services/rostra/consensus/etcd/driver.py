@@ -125,7 +125,8 @@ class EtcdConsensus:
         state, leader, leads = self.view, self.view.leader, self._office.leads
         if leader is not None:
             self._vacant_since = asyncio.get_running_loop().time()
-        serves = bool(state.cluster_id) and not state.is_restored and not self._access.refusal and self.last_contact_s <= HOLD_S
+        has_etcd = not (self._access.refusal or self._access.is_stuck) and self.last_contact_s <= HOLD_S
+        serves = has_etcd and bool(state.cluster_id) and not state.is_restored
         if leader is not None and self.contacts.has_lost(leader.process):
             leader = None
         if leader is None or (leader.process == self._own.process and not leads) or not serves:
@@ -165,6 +166,8 @@ class EtcdConsensus:
             found["etcd_refuses"] = f"{self._access.refusal}."
         elif silent_s > HOLD_S:
             found["etcd_silent"] = f"No answer for {silent_s:.0f} s."
+        elif self._access.is_stuck:
+            found["etcd_silent"] = "It answers no call about keys."
         if state.is_restored:
             found["etcd_restored"] = f"It no longer has entry {state.log.last_index}. The key is {state.keys.cluster.decode()}."
         elif other := entrance.stranger or entrance.awaited:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import Final
 
 from rostra.consensus.etcd.failures import Failure, Finding, Forbidden
@@ -24,6 +25,7 @@ class Login:
         self.password = password
         self._running: asyncio.Task[Failure | None] | None = None
         self._limit_s = LOGIN_S
+        self._logged_in_at = -math.inf
         self.token = ""
 
     def may_help(self, failure: Failure, token: str) -> bool:
@@ -39,10 +41,19 @@ class Login:
             raise Failure("it wants a user name, and the configuration has none", Finding.REFUSED)
         if self.token != refused:
             return
+        if failure := await asyncio.shield(self._begin(member)):
+            raise Failure(str(failure), failure.finding)
+
+    def doubt(self, member: Member) -> None:
+        """Logs in again in the background, after a call got no answer. A token names an index of etcd's own log, and etcd holds a call
+        until it has applied that index. After a restore it never does. A new token is not doubted: etcd is then only slow."""
+        if self.token and asyncio.get_running_loop().time() - self._logged_in_at > LONGEST_LOGIN_S:
+            self._begin(member)
+
+    def _begin(self, member: Member) -> asyncio.Task[Failure | None]:
         if self._running is None or self._running.done():
             self._running = asyncio.create_task(self._log_in(member), name="etcd: login")
-        if failure := await asyncio.shield(self._running):
-            raise Failure(str(failure), failure.finding)
+        return self._running
 
     async def _log_in(self, member: Member) -> Failure | None:
         request = wire_pb2.AuthenticateRequest(name=self._user, password=self.password)
@@ -51,5 +62,5 @@ class Login:
         except Failure as failure:
             self._limit_s = min(2 * self._limit_s, LONGEST_LOGIN_S)
             return failure
-        self._limit_s = LOGIN_S
+        self._limit_s, self._logged_in_at = LOGIN_S, asyncio.get_running_loop().time()
         return None

@@ -19,7 +19,7 @@ from grpc import aio
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
-from rostra.consensus.etcd.failures import Failure, Finding, Forbidden
+from rostra.consensus.etcd.failures import Failure, Finding, Forbidden, OutOfSpace, Refused
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.member import Member
 from rostra.consensus.etcd.methods import Method
@@ -64,6 +64,10 @@ class Members:
         """When etcd last answered, by the clock of the event loop."""
         self.refusal = ""
         """As ``Access.refusal``."""
+        self.is_stuck = False
+        """As ``Access.is_stuck``."""
+        self._key_answers = 0
+        """How many calls about keys etcd has answered."""
         self.is_full = False
         """Whether etcd has had no space for a request since it last granted a lease."""
 
@@ -88,15 +92,15 @@ class Members:
 
     async def range(self, request: wire_pb2.RangeRequest, *, within_s: float = HOLD_S) -> wire_pb2.RangeResponse:
         """Reads keys."""
-        return await self._ask(methods.RANGE, request, within_s)
+        return await self._ask_about_keys(methods.RANGE, request, within_s)
 
     async def txn(self, request: wire_pb2.TxnRequest, *, within_s: float = HOLD_S) -> wire_pb2.TxnResponse:
         """Carries out a transaction (``methods.transaction``)."""
-        return await self._ask(methods.TXN, request, within_s)
+        return await self._ask_about_keys(methods.TXN, request, within_s)
 
     async def put(self, request: wire_pb2.PutRequest, *, within_s: float = HOLD_S) -> wire_pb2.PutResponse:
         """Writes a key."""
-        return await self._ask(methods.PUT, request, within_s)
+        return await self._ask_about_keys(methods.PUT, request, within_s)
 
     async def compact(self, revision: int, *, within_s: float = HOLD_S) -> None:
         """Forgets the history of the whole etcd cluster before this revision. Raises ``Compacted`` if that was done before."""
@@ -133,12 +137,23 @@ class Members:
 
     async def _ask(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
         move_on_s = MOVE_ON_S + request.ByteSize() / BYTES_PER_S
+        return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
+
+    async def _ask_about_keys(self, method: Method[Request, Response], request: Request, within_s: float) -> Response:
+        """As ``_ask``. These calls need the login, so only they show whether this server can use etcd."""
+        answers = self._key_answers
         try:
-            return await self._repeat(partial(_ask, method, request), within_s, changes=method.changes, move_on_s=move_on_s)
-        except Forbidden as error:
-            if method is not methods.COMPACT:  # a server does without that right
+            answer = await self._ask(method, request, within_s)
+        except (Refused, OutOfSpace) as error:
+            self._key_answers, self.is_stuck = self._key_answers + 1, False
+            if isinstance(error, Forbidden):
                 self.refusal = str(error)
             raise
+        except Unavailable:
+            self.is_stuck |= within_s >= HOLD_S and answers == self._key_answers
+            raise
+        self._key_answers, self.is_stuck = self._key_answers + 1, False
+        return answer
 
     async def _repeat(self, send: Send[Response], within_s: float, *, changes: bool, move_on_s: float = MOVE_ON_S) -> Response:
         """The first answer. The next attempt begins when one fails, or is silent for ``move_on_s``."""
@@ -153,6 +168,7 @@ class Members:
                 done, running = await asyncio.wait(running, timeout=min(move_on_s, left_s), return_when=asyncio.FIRST_COMPLETED)
                 if not done:
                     self._leave(member, "no answer")
+                    self._login.doubt(self._members[self._current])
                 if answered := [task for task in done if task.exception() is None]:  # asyncio logs an exception that nobody has looked at
                     return answered[0].result()
                 found = [_failure(task) for task in done]

@@ -3,7 +3,7 @@
 The leader has duties, and gets the writes of the other servers so that fewer transactions fail. Nothing depends on there being only one:
 its commands name their term, and the log orders the terms. So a server stands for election as soon as the ``leader`` key is gone.
 
-etcd renews a lease without a login. So a server gives up its lease itself when etcd refuses its user, or no longer has its log.
+etcd renews a lease without a login. So a server gives up its lease itself when it cannot write.
 """
 
 from __future__ import annotations
@@ -165,9 +165,6 @@ class Office:
     async def _keep(self) -> None:
         clock = asyncio.get_running_loop().time
         while True:
-            if reason := self._access.refusal or ("etcd no longer has this server's log" if self._state.is_restored else ""):
-                log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
-                return
             began = clock()
             try:
                 left_s = await self._access.lease_keep_alive(self._lease, within_s=LEASE_S)
@@ -178,11 +175,19 @@ class Office:
             if not left_s:
                 log.warning("the lease in etcd has ended")
                 return
+            if reason := self._why_useless():
+                log.warning("this server may not write: giving up its lease, and with it leadership", extra={"reason": reason})
+                return
             self._held_until = began + left_s
             self._back_off.reset()
             self._follower.on_change()
             await self._look_for_removal()
             await asyncio.sleep(KEEP_ALIVE_S)
+
+    def _why_useless(self) -> str:
+        if self._state.is_restored:
+            return "etcd no longer has this server's log"
+        return self._access.refusal or ("etcd renews the lease, but answers no call about keys" if self._access.is_stuck else "")
 
     async def _look_for_removal(self) -> None:
         """An operator removes a server by deleting its key. The server goes on without one, and does not lead. The watch may be late, and

@@ -43,6 +43,7 @@ class Link:
         self.answered_at = -math.inf
         self.cut = False
         self.refusal = ""
+        self.is_stuck = False
         self.may_write = True
         """As for a user whose role was changed. Leases need no right."""
         self.transactions = 0

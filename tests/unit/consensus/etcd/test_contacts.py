@@ -158,6 +158,15 @@ async def test_a_leader_that_may_not_write_gives_up_its_lease_until_it_may(caplo
 
 
 @in_virtual_time
+async def test_a_leader_whose_calls_hang_while_its_lease_is_renewed_makes_way():
+    async with Cluster() as cluster:
+        leader, (other,) = await started(cluster, "ab")
+        leader.link.is_stuck = True
+        await until(lambda: leaders(cluster) == [other.name])
+        assert troubles(cluster) == {leader.name: ["etcd_silent"]}
+
+
+@in_virtual_time
 async def test_a_silent_etcd_and_a_restored_one_are_troubles_and_no_waiting_server_keeps_the_office():
     async with Cluster() as cluster:
         server, _ = await started(cluster, "a")

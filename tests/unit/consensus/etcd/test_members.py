@@ -187,3 +187,15 @@ async def test_an_attempt_that_fails_while_the_call_ends_leaves_no_traceback(cap
     del call
     gc.collect()
     assert "never retrieved" not in caplog.text
+
+
+@in_virtual_time
+async def test_a_server_is_stuck_from_a_call_about_keys_without_an_answer_until_one_with_an_answer() -> None:
+    answers = [hangs]
+    etcd = members(a=lambda: answers[0]())
+    with pytest.raises(UnknownOutcome):
+        await etcd.put(PutRequest())
+    assert etcd.is_stuck
+    answers[0] = succeeds
+    await etcd.put(PutRequest())
+    assert not etcd.is_stuck
