@@ -125,9 +125,11 @@ def follows_the_majority(east, west, fault, name) -> None:
             eventually(lambda: move_db(good, after), SOON_S, "the majority takes writes")  # noqa: B023
             assert is_done(good.api.ask("DELETE", f"/v1/acl/token/{token['AccessorID']}"))
             written_s = time.monotonic() - began
+            seen_s = {}
             for what, sign in signs(west, token, after, 403).items():
                 eventually(sign, SOON_S, f"{name}, {bad.node}: {what}")
-            print(f"{name}, {role}: written after {written_s:.1f} s, all is right in west after {time.monotonic() - began:.1f} s")
+                seen_s[what.split()[0]] = time.monotonic() - began
+            print(f"{name}, {role}: written after {written_s:.1f} s;", ", ".join(f"{kind} {each:.1f}" for kind, each in seen_s.items()))
         east.wait_until_whole()
 
 

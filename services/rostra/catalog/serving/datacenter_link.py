@@ -30,12 +30,10 @@ from rostra.views.failover_driver import FailoverDriver, receive_report
 from rostra.views.limits import HubLimits
 from rostra.views.upstreams import Upstream
 
-LIMITS: Final = HubLimits(election_s=3.0)
-"""A second less than for a hub, because the callers have to notice the move and ask again."""
+LIMITS: Final = HubLimits(election_s=2.0)
+"""Less than for a hub: a barrier may come a second after the fault, and the callers have to ask again after the move."""
 BARRIER_S: Final = 1.0
 """Pause between two barriers. Reports alone would not show a server whose log hangs."""
-CONFIRMED_S: Final = 2.0
-"""A server counts as confirmed until a barrier has waited this long."""
 UNUSED_S: Final = 60.0
 """A link closes after this time without a call."""
 CALLS_PER_CHANNEL: Final = 900
@@ -84,7 +82,7 @@ class DatacenterLink:
     @property
     def is_confirmed(self) -> bool:
         """Whether the leader there has just confirmed that the chosen server is up to date."""
-        return self._driver.connection is not None and self._clock() < self._unconfirmed_at + CONFIRMED_S
+        return self._driver.connection is not None and self._clock() < self._unconfirmed_at + LIMITS.election_s
 
     def take(self, addresses: Sequence[str]) -> None:
         """Takes the living servers. Raises the error of ``connect``."""
