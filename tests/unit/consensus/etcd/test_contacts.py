@@ -182,7 +182,7 @@ async def test_a_silent_etcd_and_a_restored_one_are_troubles_and_no_waiting_serv
 
 @in_virtual_time
 @pytest.mark.parametrize("pause_s", [0, 5])
-async def test_a_server_of_another_cluster_reads_and_writes_nothing_and_says_so(pause_s):
+async def test_a_server_of_another_cluster_serves_and_writes_nothing_and_says_so(pause_s):
     async with Cluster() as cluster:
         cluster.start("a", gossip_key="prod", has_addresses=False)
         await asyncio.sleep(pause_s)
