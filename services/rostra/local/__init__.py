@@ -18,9 +18,9 @@
 ``checks``         one module for each kind of check
 ``push``           sends changes to the catalog and retries
 ``anti_entropy``   difference between this node and the catalog, and the commands that remove it
-``credentials``    the tokens that an entry is written with; with ``refusals``, when a refused entry is sent again
-``hidden_failures`` failed checks that the catalog refuses, so that their instances must leave it
-``tag_overrides``  when the catalog's tags win over those of a registration; ``tag_file`` keeps that over a restart
+``credentials``    the tokens that an entry is written with
+``refusals``       when a refused entry is sent again, and which instances must leave because their failure is refused
+``tags``           when the catalog's tags win over those of a registration
 ``node_refusal``   what the agent says while another machine has its name or ID
 ``watched_writer`` notices when a refused change may be permitted now
 ``callers``        callers that wait until the catalog has their change

@@ -19,11 +19,10 @@ from rostra.common.model.catalog import NO_DEFINITION, SERF_HEALTH, Check, Dereg
 from rostra.common.model.topics import NODE_ENTRY_KEY, SEPARATOR, Value, node_check_key, node_service_key
 from rostra.local.core import MAINTENANCE, LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
-from rostra.local.hidden_failures import HiddenFailures
-from rostra.local.refusals import Refusals
+from rostra.local.refusals import HiddenFailures, Refusals
 from rostra.local.rules import MAX_SYNC_BYTES, command_bytes
 from rostra.local.spellings import catalog_key
-from rostra.local.tag_overrides import TagOverrides
+from rostra.local.tags.overrides import TagOverrides
 
 CHECKS_AT_ONCE: Final = 32
 """Most checks that one command carries together with their service."""
@@ -128,6 +127,8 @@ class AntiEntropy:
                     self._state.adopt_status(value, now)
                 case Check():
                     member_index = value.modify_index
+                case _:
+                    pass  # the topic of a node has no other values
         for service in services:
             self.tags.compare(service, member_index)
         unseen = self._state.services() if is_blind or hides else ()
@@ -317,8 +318,8 @@ class AntiEntropy:
                 name = folded
         if kind == "service":
             return self._removal_of_service(key, name)
-        command, credentials = Deregistration(node.name, check_id=name), self._credentials.for_removal(self._tokens.get(key, ""))
-        return Step(command, f"removal of check '{name}'", {key: None}, credentials, is_alone=key in self._refusals)
+        removal, credentials = Deregistration(node.name, check_id=name), self._credentials.for_removal(self._tokens.get(key, ""))
+        return Step(removal, f"removal of check '{name}'", {key: None}, credentials, is_alone=key in self._refusals)
 
     def _removal_of_service(self, key: str, service_id: str) -> Step:
         command, folded = Deregistration(self._state.node.name, service_id=service_id), service_id.lower()

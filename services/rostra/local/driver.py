@@ -27,7 +27,7 @@ from rostra.local.records import Registered
 from rostra.local.rules import is_script
 from rostra.local.runs import CheckRuns
 from rostra.local.storage import LocalStore
-from rostra.local.tag_file import TagFile
+from rostra.local.tags.file import TagFile
 from rostra.local.ttl_states import TtlStates
 from rostra.views.reader import Reader, Writer
 

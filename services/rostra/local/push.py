@@ -28,7 +28,7 @@ from rostra.local.core import LocalState
 from rostra.local.credentials import CredentialRules, Credentials, OwnTokens
 from rostra.local.node_refusal import NodeRefusal
 from rostra.local.spellings import catalog_key
-from rostra.local.tag_file import TagFile
+from rostra.local.tags.file import TagFile
 from rostra.views.activity import IS_BACKGROUND
 from rostra.views.reader import Reader, Reading, Writer
 from rostra.views.view import View

@@ -25,7 +25,7 @@ from rostra.local.events import EventLog, Gossip
 from rostra.local.orders import Orders
 from rostra.local.servicer import Agent, AgentServicer
 from rostra.local.storage import LocalStore
-from rostra.local.tag_file import TagFile
+from rostra.local.tags.file import TagFile
 from rostra.local.ttl_states import TtlStates
 from rostra.local.watched_writer import WatchedWriter
 from rostra.views.callers import Callers

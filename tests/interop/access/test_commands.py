@@ -1,7 +1,7 @@
 """The same writes with the same tokens for a real Consul and for ``check_command``.
 
 Where a write needs more than in Consul, the reason is in ``rostra.catalog.serving.command_rights``:
-tests/unit/catalog/serving/test_command_rights.py has these cases.
+tests/unit/catalog/serving/test_command_rights.py has these cases, and the one that needs less: a new result of an existing check.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ WRITES = (
     register(WEB, address="10.0.0.3"),
     register(WEB, check="web-alive", on="w1", skip=True),
     register(check="alive", skip=True),
-    register(check="web-alive", on="w1", skip=True),
+    register(check="web-new", on="w1", skip=True),
     register({"ID": "w1", "Service": "db"}, skip=True),
     register(WEB, skip=True),
     register(DB, skip=True),
@@ -92,6 +92,8 @@ def test_a_write_is_refused_if_and_only_if_consul_refuses_it(consul: Consul) -> 
         for path, body, command in (register(), register(WEB, "web-alive", "w1"), register(DB), register(check="alive")):
             consul.ask("PUT", path, body)
             book.ok(command)
+        consul.ask("PUT", *deregister("n1", check_id="web-new")[:2])
+        book.ok(Deregistration("n1", check_id="web-new"))
         name = f"commands{number}"
         consul.ask("PUT", "acl/policy", {"Name": name, "Rules": rules})
         token = consul.ask("PUT", "acl/token", {"Policies": [{"Name": name}]})["SecretID"]

@@ -221,6 +221,12 @@ DIFFERENCES = {
         "403 refused",
         "200",
     ): "a right is needed also if nothing changes",
+    (
+        'PUT /v1/catalog/register {"Node":"sycamore","Address":"10.0.0.1",'
+        '"Check":{"CheckID":"d","Name":"d","ServiceID":"medlar","Output":"$count"}}',
+        "200",
+        "403 refused",
+    ): "the right on a node covers status and output of its checks",
     ("GET /v1/query/acanthus/execute", "403 unknown token", "200 medlar"): "an unknown token is refused everywhere",
     ("GET /v1/query/absent/execute", "403 unknown token", "404 error"): "the same",
     ("PUT /v1/event/fire/dahlia", "403 unknown token", "500 unknown token"): "it is no error of the server",

@@ -16,8 +16,8 @@ from rostra.common.rpc.caller import TOKEN
 from rostra.errors import NoLeader, PermissionDenied, UnknownOutcome
 from rostra.local.core import LocalState
 from rostra.local.push import Push
-from rostra.local.tag_file import TagFile
-from tests.support.virtual_time import never_stand_still
+from rostra.local.tags.file import TagFile
+from tests.support import virtual_time
 from tests.unit.catalog.helpers import Book
 from tests.unit.catalog.serving.test_command_rights import caller
 
@@ -115,7 +115,7 @@ class Agent:
 
 @asynccontextmanager
 async def running(servers, prepare=lambda state: None, folder=None):
-    never_stand_still()
+    virtual_time.never_stand_still()
     agent = Agent(servers, prepare, folder)
     task = asyncio.create_task(agent.push.run())
     try:

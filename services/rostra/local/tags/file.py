@@ -1,4 +1,4 @@
-"""Stores which tags the catalog has got (``tag_overrides``), so that a restart loses neither new tags nor an override.
+"""Stores which tags the catalog has got (``overrides``), so that a restart loses neither new tags nor an override.
 
 The file is written without fsync. If a power cut damages it, the tags of the registrations win.
 """
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from rostra.local.tag_overrides import Deliveries
+from rostra.local.tags.overrides import Deliveries
 
 log = logging.getLogger("rostra.local")
 
