@@ -38,6 +38,11 @@ class Machine:
         """Whether it should run."""
         return self._offs == 0
 
+    @property
+    def output(self) -> str:
+        """Of the present processes."""
+        return "\n".join(process.output for process in self._processes.values())
+
     def commands(self) -> Mapping[str, Sequence[str]]:
         """The processes of the next start, by their names."""
         return {"": self._command}
