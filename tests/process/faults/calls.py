@@ -8,7 +8,7 @@ import itertools
 import json
 import math
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -136,6 +136,14 @@ class Calls:
         said = "" if answer.problem else verdicts_in(answer.body)
         self.note(Kind.STATUS, agent, agent.node, began, said, problem=answer.problem)
         return said or answer.problem
+
+    async def leader_at(self, agent: Agent, servers: Sequence[Agent]) -> Agent | None:
+        """The server that the agent takes for the leader."""
+        began = self._history.now_s()
+        address = (await self.ask(agent, "GET", "/v1/status/leader")).body or ""
+        leader = next((each for each in servers if address.startswith(f"{each.host.address}:")), None)
+        self.note(Kind.LEADER, agent, "", began, leader.name if leader else "")
+        return leader
 
     async def look_up(self, agent: Agent, qtype: str) -> tuple[str, str]:
         """The service in DNS, sorted: addresses for A, ``NODE:PORT@ADDRESS`` for SRV. Returns them and the problem."""

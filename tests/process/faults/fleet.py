@@ -7,6 +7,7 @@ import json
 import re
 import shutil
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -86,6 +87,8 @@ class Fleet:
             self._prepare(self.servers[0], secret)
             for agent in (*self.clients, *self.far):
                 agent.start()
+            for agent in self.far:
+                eventually(partial(agent.operate, "GET", "/v1/acl/token/self"), START_LIMIT_S, f"{agent.name} has the first copies")
             yield self
 
     @contextlib.contextmanager

@@ -1,51 +1,27 @@
-"""What goes wrong: rounds of one or two faults, each followed by a comparison of every agent with the truth.
-
-Each fault is a coroutine with random numbers of its own. So the seed decides victims and lengths, whatever the other fault does; only who
-leads and who holds the lock is left to the cluster. Changes to processes, links and disks block the loop, so two faults never interleave
-within one.
-"""
+"""Runs the rounds: one or two faults or a scene, each followed by a comparison of every agent with the truth."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import itertools
 import math
 import random
-import signal
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
-from typing import Final
+from collections.abc import Sequence
 
-from tests.support.pressure import extra_s, overload, stretched
-
-from .access import other_name
-from .agent import DISK_BYTES, Agent
 from .calls import Calls
-from .checks import SESSION_TTL_S
 from .comparison import AFTER_SPLIT_LIMIT_S, LIMIT_S, Comparison
-from .fleet import SERVER_ROLES, SPARE, Fleet
-from .history import Absence, Fault, History, Kind, Rollback, Shift, Stall
+from .faults import Faults
+from .fleet import Fleet
+from .history import Absence, Fault, History, Shift
 from .load import Load
 from .locks import KEPT, holder_in
-from .machine import Machine, all_of
+from .machine import all_of
 from .scenes import Scenes
-from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, SOME_STAY_OFF, TOKENS, Round
-from .strike import Strike
-
-SECOND_AFTER_S: Final = 2.0
-"""The second fault of a round begins within this time. That is too soon for autopilot to remove a victim of the first."""
-LEAVE_LIMIT_S: Final = 60.0
-FLOOD_BYTES: Final = 200_000_000
-FLOOD_LIMIT_S: Final = 30.0
-STEPS_S: Final = (86_400.0, 86_400.0, 600.0, 20.0)
-"""By how much a clock is wrong."""
-STALL_LIMIT_S: Final = 3.0 * SESSION_TTL_S
-"""A session without renewals ends after twice its time to live."""
+from .schedule import CUT_OFF, FILL_ETCD, NETWORK, PUT_BACK, Round
+from .strike import SECOND_AFTER_S, Cast, Strike
 
 
 class Nemesis:
-    """``haste``: faults are so many times shorter and floods so many times smaller. ``doing`` names the round, for messages."""
+    """``haste``: see ``Faults``. ``doing`` names the round, for messages."""
 
     def __init__(self, fleet: Fleet, history: History, calls: Calls, load: Load, comparison: Comparison, haste: float = 1.0) -> None:
         self._fleet = fleet
@@ -55,69 +31,9 @@ class Nemesis:
         self._comparison = comparison
         self._haste = haste
         self.doing = "the start"
-        self._leader = fleet.servers[0]
-        self._doomed, self._spared = fleet.clients[:2]
-        """The client that stays off if a fault of this round wants one, mostly the holder of the lock; and one that does not."""
-        self._copied_s = 0.0
-        self._network_faults = 0
-        self._lasting: list[AbstractContextManager[object]] = []
-        """What stays wrong after the faults of a round, until the agents have shown it."""
-        servers, lan, members = fleet.servers, fleet.lan, fleet.etcd.members
-        self._etcd_leader: list[Machine] = []
+        self._faults = Faults(fleet, history, calls, load, comparison, haste)
         self._scenes = Scenes(fleet, history, calls, load, comparison)
-        self._kinds: Mapping[str, Callable[[Strike], Awaitable[None]]] = {
-            "kill a server": lambda it: self._kill(it, it.rng.sample(servers, 1), 0.5, 8),
-            "kill the leader": lambda it: self._kill(it, [self._leader], 2, 8),
-            "kill a majority": lambda it: self._kill(it, it.rng.sample(servers, len(servers) // 2 + 1), 1, 5),
-            "kill all servers": lambda it: self._kill(it, servers, 0, 4),
-            "kill a client": self._kill_a_client,
-            "pause the leader": lambda it: self._pause(it, self._leader),
-            "pause an agent": lambda it: self._pause(it, it.rng.choice(fleet.all)),
-            "stop a server": lambda it: self._stop(it, it.rng.choice(servers)),
-            "a client leaves": lambda it: self._stop(it, self._spared),
-            "a service fails": self._fail_a_service,
-            "power cut": lambda it: self._kill(it, fleet.machines, 0, 4),
-            SOME_STAY_OFF: self._cut_power,
-            "cut off the leader": lambda it: self._divide(it, [self._leader], lan.partition),
-            "split in two": lambda it: self._divide(it, it.rng.sample(fleet.machines, len(fleet.machines) // 2), lan.partition),
-            "the leader is not heard": lambda it: self._divide(it, [self._leader], lan.silence),
-            "the leader hears nothing": lambda it: self._divide(it, [self._leader], lambda one, others: lan.silence(others, one)),
-            "delay packets": self._delay_packets,
-            "lose packets": self._lose_packets,
-            "links come and go": lambda it: self._cut_and_mend(it, self._for(it, 3, 6), 4),
-            "fill a disk": lambda it: self._fill(it, it.rng.sample([*fleet.all, self._leader], 1)),
-            "fill all disks": lambda it: self._fill(it, fleet.all),
-            "large values, a restart": self._flood_and_restart,
-            "large values, one misses": self._flood_without_one,
-            "more than a disk holds": lambda _: self._flood(DISK_BYTES * 4 // 3),
-            PUT_BACK: self._put_storage_back,
-            "new addresses": self._give_new_addresses,
-            "servers swap addresses": lambda it: self._swap_addresses(it, servers),
-            "clients swap addresses": lambda it: self._swap_addresses(it, fleet.clients),
-            "all swap addresses": lambda it: self._swap_addresses(it, fleet.all),
-            "a new name": lambda it: self._rename(it, other_name),
-            "a name in another case": lambda it: self._rename(it, str.swapcase),
-            "a namesake": lambda it: self._intrude(it, is_clone=False),
-            "a cloned data folder": lambda it: self._intrude(it, is_clone=True),
-            "the leader's clock is ahead": lambda it: self._step_clock(it, self._leader, 1),
-            "the leader's clock is behind": lambda it: self._step_clock(it, self._leader, -1),
-            "a clock is wrong": lambda it: self._step_clock(it, it.rng.choice(fleet.all), it.rng.choice((1, -1))),
-            "the leader's disk hangs": self._hang_leaders_disk,
-            "a disk hangs": lambda it: self._hang_disk(it, it.rng.choice(fleet.all)),
-            "the leader's catalog stops": lambda it: self._stall(it, self._leader.paused("catalog")),
-            "a role stops": lambda it: self._pause(it, it.rng.choice([*servers, self._leader]), it.rng.choice(SERVER_ROLES)),
-            TOKENS: lambda it: load.churn_tokens(it.rng.choice(fleet.clients), self._for(it, 4, 8) * min(overload(), 4)),
-            "kill etcd's leader": lambda it: self._kill(it, self._etcd_leader, 2, 8),
-            "kill most of etcd": lambda it: self._kill(it, it.rng.sample(members, it.rng.choice((2, 3))), 1, 10),
-            "pause a member": lambda it: self._pause(it, it.rng.choice([*members, *self._etcd_leader])),
-            "revoke and compact": lambda _: asyncio.to_thread(fleet.etcd.revoke_and_compact),
-            FILL_ETCD: self._fill_etcd,
-            "cut off etcd's leader": lambda it: self._divide(it, self._etcd_leader, lan.partition, members),
-            "the leader loses etcd": lambda it: self._divide(it, [self._leader], lan.partition, members),
-            "the servers lose a member": lambda it: self._divide(it, it.rng.sample(members, 1), lan.partition, servers),
-            "etcd's answers are lost": lambda it: self._divide(it, members, lan.silence, [self._leader, it.rng.choice(servers)]),
-            **self._scenes.by_name(),
-        }
+        self._kinds = {**self._faults.by_name(), **self._scenes.by_name()}
 
     async def run(self, seed: int, rounds: Sequence[Round]) -> None:
         """What lasts after the last round is not mended. Raises ``Untrue``."""
@@ -126,8 +42,8 @@ class Nemesis:
         for number, names in enumerate(rounds, 1):
             self.doing = f"round {number} ({' + '.join(names)})"
             rng = random.Random(f"{seed} {number}")
-            await self._prepare(rng, names)
-            strikes = [Strike(name, random.Random(f"{seed} {number} {name}"), self._leader, self._spared) for name in names]
+            cast = await self._prepare(rng, names)
+            strikes = [Strike(name, random.Random(f"{seed} {number} {name}"), cast) for name in names]
             wanting = "it did not heal"
             try:
                 async with asyncio.TaskGroup() as tasks:
@@ -140,10 +56,10 @@ class Nemesis:
             finally:
                 self._record(strikes, wanting)
         self.doing = f"the end, after {self.doing}"
-        if not self._lasting:
+        if not self._faults.lasting:
             await self._comparison.until_well()
 
-    async def _prepare(self, rng: random.Random, names: Round) -> None:
+    async def _prepare(self, rng: random.Random, names: Round) -> Cast:
         """While all is well: moves the load, copies the storage if the round needs that, and then changes instances and tokens."""
         fleet = self._fleet
         label, self._load.favourites = rng.choice(
@@ -152,25 +68,19 @@ class Nemesis:
         self._history.shifts.append(Shift(self._history.now_s(), label))
         holder, _ = holder_in(await self._calls.ask(fleet.clients[0], "GET", f"/v1/kv/{KEPT}"))
         holder_first = sorted(fleet.clients, key=lambda client: client.name != holder)
-        self._doomed, self._spared = rng.choice([holder_first, holder_first, holder_first[::-1]])[:2]
+        doomed, spared = rng.choice([holder_first, holder_first, holder_first[::-1]])[:2]
+        copied_s = math.nan
         if PUT_BACK in names:
             with all_of(machine.paused() for machine in fleet.storage):
-                self._copied_s = self._history.now_s()
+                copied_s = self._history.now_s()
                 for machine in fleet.storage:
                     machine.copy_data()
-        await self._scenes.deploy(self._spared)
+        await self._scenes.deploy(spared)
         await self._load.renew_token()
         await asyncio.sleep(rng.uniform(0.5, 2.0) / self._haste)
-        self._leader = await self._leader_at(fleet.clients[0]) or self._leader
-        if fleet.etcd.members:
-            self._etcd_leader = [await asyncio.to_thread(fleet.etcd.leader)]
-
-    async def _leader_at(self, agent: Agent) -> Agent | None:
-        began = self._history.now_s()
-        address = (await self._calls.ask(agent, "GET", "/v1/status/leader")).body or ""
-        leader = next((each for each in self._fleet.servers if address.startswith(f"{each.host.address}:")), None)
-        self._calls.note(Kind.LEADER, agent, "", began, leader.name if leader else "")
-        return leader
+        leader = await self._calls.leader_at(fleet.clients[0], fleet.servers) or fleet.servers[0]
+        etcd_leader = [await asyncio.to_thread(fleet.etcd.leader)] if fleet.etcd.members else []
+        return Cast(leader, etcd_leader, doomed, spared, copied_s)
 
     async def _strike(self, strike: Strike, after_s: float) -> None:
         await asyncio.sleep(after_s)
@@ -180,7 +90,7 @@ class Nemesis:
 
     async def _recover(self, limit_s: float, *, is_last: bool) -> str:
         wanting = await self._comparison.until_true(limit_s)
-        if not self._lasting:
+        if not self._faults.lasting:
             return wanting
         known_s = self._history.now_s()
         await asyncio.sleep(2.0 / self._haste)
@@ -190,8 +100,7 @@ class Nemesis:
         ]
         if is_last:
             return wanting
-        while self._lasting:
-            self._lasting.pop().__exit__(None, None, None)
+        self._faults.mend_lasting()
         return await self._comparison.until_true()
 
     def _record(self, strikes: Sequence[Strike], wanting: str) -> None:
@@ -200,205 +109,3 @@ class Nemesis:
         for strike in strikes:
             victims = tuple(agent.name for agent in strike.victims)
             self._history.faults.append(Fault(strike.name, victims, min(strike.began_s, now), min(strike.mended_s, now), now, wanting))
-
-    def _let_last(self, state: AbstractContextManager[object]) -> None:
-        state.__enter__()
-        self._lasting.append(state)
-
-    def _for(self, strike: Strike, low: float, high: float) -> float:
-        """Seconds."""
-        return strike.rng.uniform(low, high) / self._haste
-
-    # Processes
-
-    async def _kill(self, strike: Strike, machines: Sequence[Machine], low: float, high: float) -> None:
-        with all_of(machine.off() for machine in strike.hit(machines)):
-            await asyncio.sleep(self._for(strike, low, high))
-
-    async def _kill_a_client(self, strike: Strike) -> None:
-        strike.hit([self._doomed])
-        self._let_last(self._doomed.off())
-
-    async def _cut_power(self, strike: Strike) -> None:
-        """A client stays off, and mostly a minority of the servers too."""
-        servers = self._fleet.servers
-        count = strike.rng.choice([0, *3 * list(range(1, (len(servers) + 1) // 2))])
-        for agent in (self._doomed, *strike.rng.sample(servers, count)):
-            self._let_last(agent.off())
-        await self._kill(strike, self._fleet.machines, 0, 4)
-
-    async def _pause(self, strike: Strike, machine: Machine, *only: str) -> None:
-        strike.hit([machine])
-        with machine.paused(*only):
-            await asyncio.sleep(self._for(strike, 0.3, 8))
-
-    async def _stop(self, strike: Strike, agent: Agent) -> None:
-        strike.hit([agent])
-        with agent.off(gently=True) as processes:
-            until = self._history.now_s() + stretched(LEAVE_LIMIT_S)
-            while any(each.is_running for each in processes) and self._history.now_s() < until:  # noqa: ASYNC110 - nothing to await
-                await asyncio.sleep(0.1)
-            for process in processes:
-                code = process.wait(0.0)  # the other fault may have killed it, or started it too recently for a handler of signals
-                assert code in (0, -signal.SIGKILL) or not process.lines, f"{agent.name} ended with {code}:\n{process.output[-2000:]}"
-            await asyncio.sleep(self._for(strike, 0.5, 4))
-
-    async def _fail_a_service(self, strike: Strike) -> None:
-        services = self._fleet.services
-        self._let_last(services.failure_of(strike.rng.choice(sorted(services.deployed))))
-
-    # Addresses and names
-
-    async def _give_new_addresses(self, strike: Strike) -> None:
-        fleet, rng = self._fleet, strike.rng
-        agents = rng.choice([[self._leader], rng.sample(fleet.clients, 1), fleet.servers, fleet.all])
-        await self._move(strike, agents, [fleet.lan.new_address() for _ in agents])
-
-    async def _swap_addresses(self, strike: Strike, agents: Sequence[Agent]) -> None:
-        """No agent keeps its address."""
-        ring = strike.rng.sample(agents, len(agents))
-        await self._move(strike, ring, [agent.host.address for agent in (*ring[1:], ring[0])])
-
-    async def _move(self, strike: Strike, agents: Sequence[Agent], addresses: Sequence[str]) -> None:
-        """The servers start one after the other, so that each calls the old addresses of those that gossip has not found yet."""
-        offs = {agent: agent.off() for agent in strike.hit(agents)}
-        for off in offs.values():
-            off.__enter__()
-        self._fleet.lan.move({agent.name: address for agent, address in zip(agents, addresses, strict=True)})
-        for agent, off in offs.items():
-            await asyncio.sleep(self._for(strike, 2, 4) + extra_s(0.3) if agent in self._fleet.servers else self._for(strike, 0, 1))
-            off.__exit__(None, None, None)
-
-    async def _rename(self, strike: Strike, change: Callable[[str], str]) -> None:
-        """Only an agent that runs at the end of the round: the cluster cannot know the new name of another one."""
-        await asyncio.sleep(SECOND_AFTER_S / self._haste)
-        (agent,) = strike.hit([strike.rng.choice([self._spared, *(each for each in self._fleet.servers if each.is_on), self._spared])])
-        with agent.off():
-            agent.node = change(agent.node)
-            await asyncio.sleep(self._for(strike, 0, 2))
-
-    async def _intrude(self, strike: Strike, *, is_clone: bool) -> None:
-        """A second machine has the name of a client, or its node ID, or both. It stays until every agent was compared with the truth."""
-        fleet = self._fleet
-        (original,) = strike.hit([self._doomed])
-        may_rename = is_clone and fleet.mode.security == "open"
-        node = strike.rng.choice([original.node, other_name(original.node)]) if may_rename else original.node
-        self._let_last(fleet.intruding(original, node, is_clone=is_clone))
-        self._history.absences.append(Absence(SPARE, fleet.lan.hosts[SPARE].address, self._history.now_s(), math.inf))
-        await self._comparison.beside_intruder(original, self._for(strike, 6, 10))
-
-    # Clocks, and things that hang
-
-    async def _step_clock(self, strike: Strike, agent: Agent, direction: int) -> None:
-        strike.hit([agent])
-        with agent.hardware.clock_ahead(direction * strike.rng.choice(STEPS_S)):
-            await self._calls.ask(agent, "PUT", "/v1/kv/under-a-wrong-clock", body=str(strike.began_s).encode())
-            await asyncio.sleep(self._for(strike, 0, 6))
-
-    async def _hang_disk(self, strike: Strike, agent: Agent) -> None:
-        strike.hit([agent])
-        with agent.hardware.disk_hanging():
-            await asyncio.sleep(self._for(strike, 3, 12))
-
-    async def _hang_leaders_disk(self, strike: Strike) -> None:
-        """With the log on etcd, the leader can do its work without its disk."""
-        if self._fleet.etcd.members:
-            await self._hang_disk(strike, self._leader)
-        else:
-            await self._stall(strike, self._leader.hardware.disk_hanging())
-
-    async def _stall(self, strike: Strike, state: AbstractContextManager[object]) -> None:
-        """Keeps the leader in a state in which it makes no progress, until another server leads."""
-        (stuck,) = strike.hit([self._leader])
-        others = [server for server in self._fleet.servers if server is not stuck]
-        with state:
-            for other in itertools.cycle(others):
-                if await self._leader_at(other) in others or self._history.now_s() > strike.began_s + STALL_LIMIT_S:
-                    break
-                await asyncio.sleep(0.5)
-            await asyncio.sleep(self._for(strike, 0, 4))
-        self._history.stalls.append(Stall(strike.name, stuck.name, strike.began_s, self._history.now_s()))
-
-    # The network
-
-    @contextlib.contextmanager
-    def _harming_links(self) -> Iterator[None]:
-        """The last of two faults mends the links of both."""
-        self._network_faults += 1
-        yield
-        self._network_faults -= 1
-        if not self._network_faults:
-            self._fleet.lan.mend_all()
-
-    async def _divide(
-        self, strike: Strike, side: Sequence[Machine], cut: Callable[[list[str], list[str]], None], among: Sequence[Machine] = ()
-    ) -> None:
-        """Cuts the links to the other machines, or to those ``among`` them."""
-        with self._harming_links():
-            cut([each.name for each in strike.hit(side)], [each.name for each in among or self._fleet.machines if each not in side])
-            await asyncio.sleep(self._for(strike, 3, 12))
-
-    async def _delay_packets(self, strike: Strike) -> None:
-        """Of the leader and others, each for itself."""
-        others = strike.rng.sample([each for each in self._fleet.machines if each is not self._leader], 2)
-        with self._harming_links():
-            for machine in strike.hit([self._leader, *others]):
-                self._fleet.lan.delay(machine.name)
-            await asyncio.sleep(self._for(strike, 4, 12))
-
-    async def _lose_packets(self, strike: Strike) -> None:
-        """By chance where netem does it; else bursts of loss on some links at a time, over and over."""
-        hold_s = self._for(strike, 4, 10)
-        if not self._fleet.lan.has_netem:
-            await self._cut_and_mend(strike, hold_s, 2)
-            return
-        with self._harming_links():
-            for machine in strike.hit(self._fleet.machines):
-                self._fleet.lan.lose(machine.name)
-            await asyncio.sleep(hold_s)
-
-    async def _cut_and_mend(self, strike: Strike, seconds: float, cut: int) -> None:
-        """Some links are cut at each step, and about a third of all mended."""
-        lan, until = self._fleet.lan, self._history.now_s() + seconds
-        names = [machine.name for machine in strike.hit(self._fleet.machines)]
-        links = [(here, there) for here in names for there in names if here != there]
-        with self._harming_links():
-            while self._history.now_s() < until:
-                for link in strike.rng.sample(links, cut):
-                    lan.cut(*link)
-                for link in strike.rng.sample(links, len(links) // 3):
-                    lan.mend(*link)
-                await asyncio.sleep(0.1)
-
-    # Storage
-
-    async def _fill(self, strike: Strike, agents: Sequence[Agent]) -> None:
-        with all_of(agent.disk_full() for agent in strike.hit(agents)):
-            await asyncio.sleep(self._for(strike, 3, 8))
-
-    async def _fill_etcd(self, strike: Strike) -> None:
-        strike.hit(self._fleet.etcd.members)
-        await asyncio.to_thread(self._fleet.etcd.fill)
-        await asyncio.sleep(self._for(strike, 3, 10))
-
-    async def _flood(self, size_bytes: int) -> None:
-        await self._load.flood(int(size_bytes / self._haste**2), FLOOD_LIMIT_S * overload())
-
-    async def _flood_and_restart(self, strike: Strike) -> None:
-        await self._flood(FLOOD_BYTES)
-        await self._kill(strike, self._fleet.servers, 0, 1)
-
-    async def _flood_without_one(self, strike: Strike) -> None:
-        (follower,) = strike.hit(strike.rng.sample([server for server in self._fleet.servers if server is not self._leader], 1))
-        with follower.off():
-            await self._flood(FLOOD_BYTES)
-
-    async def _put_storage_back(self, strike: Strike) -> None:
-        """The clients go on running."""
-        await asyncio.sleep(self._for(strike, 1, 6))
-        with all_of(machine.off() for machine in strike.hit(self._fleet.storage)):
-            await asyncio.sleep(self._for(strike, 1, 3))
-            for machine in self._fleet.storage:
-                machine.put_data_back()
-            self._history.rollbacks.append(Rollback(self._copied_s, self._history.now_s()))
-        await self._load.watch_anew()

@@ -50,10 +50,9 @@ class Scenes:
         self._comparison = comparison
 
     def by_name(self) -> Mapping[str, Callable[[Strike], Awaitable[None]]]:
-        servers = self._fleet.servers
         return {
-            schedule.LEADER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.leader),
-            schedule.FOLLOWER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.rng.choice([s for s in servers if s is not it.leader])),
+            schedule.LEADER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.cast.leader),
+            schedule.FOLLOWER_LOSES_AGENTS: lambda it: self._lose_agents(it, it.follower_among(self._fleet.servers)),
             schedule.SERVICE_TOKEN: self._delete_service_token,
             schedule.STARTS_ALONE: self._start_without_servers,
             schedule.FULL_ETCD: self._fail_while_etcd_is_full,
@@ -91,7 +90,7 @@ class Scenes:
         source = max(self._fleet.servers, key=lambda server: received[server.host.address])
         with self._cut_off(strike, source, self._fleet.machines):
             await self._delete_a_token()
-            await self.deploy(strike.client)
+            await self.deploy(strike.cast.spared)
             await self._comparison.until_true()
             await self._expect_trouble([source])
 
@@ -123,17 +122,17 @@ class Scenes:
     async def _delete_service_token(self, strike: Strike) -> None:
         """An instance has a token of its own. That is deleted, and then the instance fails."""
         services, name = self._fleet.services, f"orphan-{strike.rng.getrandbits(32)}"
-        instance = f"{strike.client.name}:{ORPHAN_PORT}"
+        instance = f"{strike.cast.spared.name}:{ORPHAN_PORT}"
         if self._fleet.has_acl:
             await self._create("token", access.service_token(name))
-        await self.deploy(strike.client, ORPHAN_PORT, name)
+        await self.deploy(strike.cast.spared, ORPHAN_PORT, name)
         await self._comparison.until_true()
         if self._fleet.has_acl:
             await self._delete_token(name)
         services.orphaned.add(instance)
         with services.failure_of(instance):
             await self._comparison.until_true()
-            await self.deploy(strike.client, ORPHAN_PORT)
+            await self.deploy(strike.cast.spared, ORPHAN_PORT)
         services.orphaned.remove(instance)
 
     async def _delete_replication_token(self, strike: Strike) -> None:
@@ -156,7 +155,7 @@ class Scenes:
 
     async def _start_without_servers(self, strike: Strike) -> None:
         """The client accepts new tags, restarts, and is asked with a valid token. Only then the servers return."""
-        fleet, client = self._fleet, strike.client
+        fleet, client = self._fleet, strike.cast.spared
         strike.hit([*fleet.servers, client])
 
         async def announce(role: str) -> None:
@@ -187,14 +186,14 @@ class Scenes:
         fleet = self._fleet
         strike.hit(fleet.etcd.members)
         await asyncio.to_thread(fleet.etcd.fill_surely)
-        with fleet.services.failure_of(f"{strike.client.name}:{FIRST_PORT}"):
-            await self._expect_trouble([strike.client], "etcd", FULL_LIMIT_S)
+        with fleet.services.failure_of(f"{strike.cast.spared.name}:{FIRST_PORT}"):
+            await self._expect_trouble([strike.cast.spared], "etcd", FULL_LIMIT_S)
             await asyncio.to_thread(fleet.etcd.make_space)
             await self._comparison.until_true()
 
     async def _change_password(self, strike: Strike) -> None:
         """The operator reloads every server but the leader."""
-        fleet, (leader,) = self._fleet, strike.hit([strike.leader])
+        fleet, (leader,) = self._fleet, strike.hit([strike.cast.leader])
         await asyncio.to_thread(fleet.etcd.change_password)
         for server in fleet.on_etcd:
             if server is not leader:
@@ -211,7 +210,7 @@ class Scenes:
         with all_of(server.paused() for server in fleet.on_etcd):  # so that each write is clearly before or after the snapshot
             copied_s = history.now_s()
             fleet.etcd.save()
-        await asyncio.gather(*(self._load.register_at(strike.leader) for _ in range(strike.rng.randint(5, 20))))
+        await asyncio.gather(*(self._load.register_at(strike.cast.leader) for _ in range(strike.rng.randint(5, 20))))
         with all_of(member.off() for member in fleet.etcd.members):
             await asyncio.sleep(PAUSE_S)
             fleet.etcd.restore()

@@ -6,12 +6,30 @@ import math
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
+from typing import Final, TypeVar
 
 from .agent import Agent
 from .machine import Machine
 
+SECOND_AFTER_S: Final = 2.0
+"""The second fault of a round begins within this time. That is too soon for autopilot to remove a victim of the first."""
+
 Victim = TypeVar("Victim", bound=Machine)
+
+
+@dataclass(frozen=True, slots=True)
+class Cast:
+    """What the faults of a round share. It is settled before they begin."""
+
+    leader: Agent
+    etcd_leader: Sequence[Machine]
+    """Empty without etcd."""
+    doomed: Agent
+    """The client that stays off if a fault wants one: mostly the holder of the lock."""
+    spared: Agent
+    """The other client."""
+    copied_s: float
+    """When the storage was copied, if the round puts it back."""
 
 
 @dataclass
@@ -20,10 +38,7 @@ class Strike:
 
     name: str
     rng: random.Random
-    leader: Agent
-    """When the round began."""
-    client: Agent
-    """The one that no fault of this round leaves off."""
+    cast: Cast
     victims: list[Machine] = field(default_factory=list)
     began_s: float = math.inf
     mended_s: float = math.inf
@@ -31,3 +46,6 @@ class Strike:
     def hit(self, machines: Sequence[Victim]) -> Sequence[Victim]:
         self.victims = list(machines)
         return machines
+
+    def follower_among(self, servers: Sequence[Agent]) -> Agent:
+        return self.rng.choice([server for server in servers if server is not self.cast.leader])
