@@ -10,9 +10,7 @@ The log:
 ``clocks``       the time and the date for batches; the comparison of wall clocks
 ``write``        group commit
 ``reads``        linearizable reads
-``pool``         what gossip shows of the other servers
-``contacts``     whether this server reaches them, so that it may lead
-``entrance``     keeps a server out of the log of another cluster
+``servers``      whether this server reaches the others, and is of their cluster
 ``office``       the lease of a server, and leadership
 ``levels``       the level of commands that the log may hold
 ``snapshots``    snapshots in etcd, and trimming

@@ -18,15 +18,15 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.core.model import PeerId, ReadMode
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.clocks import Clocks
-from rostra.consensus.etcd.contacts import Contacts
-from rostra.consensus.etcd.entrance import Entrance
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Server
 from rostra.consensus.etcd.levels import raise_level
 from rostra.consensus.etcd.machines import StateMachines
 from rostra.consensus.etcd.office import Office
-from rostra.consensus.etcd.pool import Pool
 from rostra.consensus.etcd.reads import ATTEMPT_S, Reads
+from rostra.consensus.etcd.servers.contacts import Contacts
+from rostra.consensus.etcd.servers.entrance import Entrance
+from rostra.consensus.etcd.servers.pool import Pool
 from rostra.consensus.etcd.snapshots import Snapshots
 from rostra.consensus.etcd.state import State
 from rostra.consensus.etcd.write import Writer

@@ -18,11 +18,11 @@ from typing import Final
 
 from rostra.common.rpc.back_off import BackOff
 from rostra.consensus.etcd.access import Access
-from rostra.consensus.etcd.entrance import Entrance
 from rostra.consensus.etcd.failures import Forbidden, OutOfSpace
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import Leader, Server, decode_record, encode_record
 from rostra.consensus.etcd.methods import delete, get, is_unchanged, put, transaction
+from rostra.consensus.etcd.servers.entrance import Entrance
 from rostra.consensus.etcd.write import Writer
 from rostra.errors import Conflict, RostraError
 from rostra.etcd import wire_pb2

@@ -19,7 +19,7 @@ from rostra.consensus.etcd.health import Health
 from rostra.consensus.etcd.keys import Keys, Server
 from rostra.consensus.etcd.members import Members
 from rostra.consensus.etcd.membership import EtcdMembership
-from rostra.consensus.etcd.pool import Gossip, Pool
+from rostra.consensus.etcd.servers.pool import Gossip, Pool
 from rostra.consensus.etcd.state import State
 from rostra.consensus.etcd.troubles import report_troubles
 from rostra.consensus.peers.peers import AddressBook, Peers

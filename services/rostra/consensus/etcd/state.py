@@ -62,7 +62,7 @@ class State:
         self.is_restored = False
         """Whether etcd was restored from an older backup, and nobody has decided yet what to do."""
         self.is_admitted = True
-        """Whether this server may use the log. A new one first shows that it is not of another cluster (``entrance``)."""
+        """Whether this server may use the log. A new one first shows that it is not of another cluster (``servers.entrance``)."""
         self.gaps = 0
         """How often the log has begun anew without a proof that it follows what this server had."""
         self._asked_after: Place | None = None

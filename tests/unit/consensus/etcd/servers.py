@@ -15,7 +15,7 @@ from rostra.common.role_clients.gossip import GossipStatus, Members, PoolStatus
 from rostra.consensus.core.model import EntryKind, PeerId
 from rostra.consensus.etcd.driver import EtcdConsensus
 from rostra.consensus.etcd.keys import Keys, Server, decode_batch
-from rostra.consensus.etcd.pool import Pool
+from rostra.consensus.etcd.servers.pool import Pool
 from rostra.consensus.etcd.state import State
 from rostra.consensus.service.attachment import Entries, Restore, SnapshotWanted
 from rostra.consensus.service.convert import peer_to_proto

@@ -9,9 +9,9 @@ import pytest
 
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import ReadMode
-from rostra.consensus.etcd.contacts import isolation
 from rostra.consensus.etcd.keys import Server
-from rostra.consensus.etcd.pool import Sight
+from rostra.consensus.etcd.servers.contacts import isolation
+from rostra.consensus.etcd.servers.pool import Sight
 from rostra.errors import NoLeader, NotLeader, RostraError
 from rostra.v1.consensus_pb2 import ServerContacts
 from tests.support.virtual_time import in_virtual_time

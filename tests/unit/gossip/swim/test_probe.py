@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from rostra.consensus.etcd.pool import DEAF_PROBES
+from rostra.consensus.etcd.servers.pool import DEAF_PROBES
 from rostra.gossip.swim.awareness import Awareness
 from rostra.gossip.swim.broadcasts import BroadcastQueue
 from rostra.gossip.swim.membership import Membership, Node, NodeState

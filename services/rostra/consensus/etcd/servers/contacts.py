@@ -14,7 +14,7 @@ from typing import Final, TypeAlias
 
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.etcd.keys import Server
-from rostra.consensus.etcd.pool import Pool, Sight
+from rostra.consensus.etcd.servers.pool import Pool, Sight
 from rostra.consensus.etcd.state import State
 from rostra.errors import NotLeader, RostraError
 from rostra.v1 import consensus_pb2

@@ -10,9 +10,9 @@ import contextlib
 from collections.abc import Iterable
 from typing import Final
 
-from rostra.consensus.etcd.contacts import Contacts
 from rostra.consensus.etcd.keys import Server
-from rostra.consensus.etcd.pool import Pool
+from rostra.consensus.etcd.servers.contacts import Contacts
+from rostra.consensus.etcd.servers.pool import Pool
 
 STRANGE_S: Final = 10.0
 """Two servers of one cluster need less to meet, once both have joined their pool."""
