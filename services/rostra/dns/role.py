@@ -30,6 +30,8 @@ from rostra.views.reader import Reader
 _RETRY_S: Final = 0.5
 _LONGEST_RETRY_S: Final = 15.0
 """While the servers refuse the token, the pause grows by a tenth each time, up to this. Questions try the token at once."""
+_LOOK_S: Final = 5.0
+"""How often the role checks that it still knows its token. That sends nothing."""
 _UNUSED_S: Final = 300.0
 """A cached answer that is not used for this time, or at most twice as long, is dropped."""
 
@@ -101,9 +103,9 @@ class DnsRole:
                 tasks.create_task(
                     self._near.run(lambda: self._responder.settings.nearest_first, self._responder.prefer_near), name="dns: near"
                 )
+            tasks.create_task(self._forget_unused(), name="dns: cache")
             try:
-                await self._catch_up()
-                await self._forget_unused()
+                await self._stay_ready()
             finally:
                 await self._driver.hand_over()
                 self._responder.tasks = None
@@ -141,6 +143,15 @@ class DnsRole:
             responder = Responder(Core(settings, self._source), reader, make_recursion(settings, self._source), queries=self._queries)
             found = self._responders[datacenter] = (reader, responder)
         return found[1]
+
+    async def _stay_ready(self) -> None:
+        """The rights of the token are dropped when the log is put back. A question would fetch them again, but a load balancer sends
+        none to a role that is not ready."""
+        await self._catch_up()
+        while True:
+            await asyncio.sleep(_LOOK_S)
+            if not self._knows_token():
+                await self._catch_up()
 
     async def _catch_up(self) -> None:
         """Reads the servers before the first question arrives, and retries until a catalog as fresh as the leader has answered."""

@@ -63,6 +63,30 @@ async def test_a_refused_token_is_tried_rarely_and_in_the_background_and_readine
     await role.stop()
 
 
+class Forgetful(Guarded):
+    """A read fetches the rights of the token."""
+
+    async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
+        self.knows_token = True
+        return await super().read(topics, consistency)
+
+
+@in_virtual_time
+async def test_the_role_is_ready_again_without_a_question_after_its_rights_were_dropped() -> None:
+    catalog = Forgetful()
+    role = DnsRole(catalog, DnsSettings(addresses=()), knows_token=lambda: catalog.knows_token)
+    await role.start()
+    task = asyncio.create_task(role.run())
+    await asyncio.sleep(60)
+    catalog.knows_token = False
+    assert not role.ready
+    await asyncio.sleep(10)
+    assert role.ready
+    task.cancel()
+    await asyncio.wait([task])
+    await role.stop()
+
+
 @in_virtual_time
 async def test_cached_answers_that_nobody_asks_for_are_dropped() -> None:
     catalog = Catalog()
