@@ -31,11 +31,10 @@ and ends the process. ``rostra.common.rpc.status`` has the table that maps each 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 from rostra.hidden import without_credentials
 
-FOR_CLIENTS: Final = "rpc error getting client: "
+FOR_CLIENTS = "rpc error getting client: "
 """The beginning of some errors, which only clients of Consul need."""
 
 
