@@ -129,7 +129,8 @@ class AccessReplica:
             forget()
 
     def _failed(self, error: RostraError) -> None:
-        if str(error) != self._status.error:
+        """Logs the first failure, and each new refusal. While no server answers, the text changes with each attempt."""
+        if not self._status.error or (str(error) != self._status.error and not isinstance(error, Unavailable)):
             log.warning("access control cannot be copied", extra={"datacenter": self._settings.primary, "reason": str(error)})
         self._status = replace(self._status, last_error_ns=self._clock_ns(), error=str(error))
         self._age.failed(_now())

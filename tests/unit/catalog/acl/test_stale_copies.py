@@ -13,7 +13,7 @@ from rostra.common.model.access import Replication
 from rostra.common.rpc.caller import acting_for
 from rostra.common.rpc.status import error_from_rpc
 from rostra.common.telemetry import troubles
-from rostra.errors import NoLeader
+from rostra.errors import NoLeader, PermissionDenied, Unavailable
 from rostra.v1.acl_replication_pb2 import WatchAclRecordsRequest
 from rostra.v1.acl_replication_pb2_grpc import AclReplicationServiceStub
 from tests.support.virtual_time import in_virtual_time
@@ -123,3 +123,15 @@ async def test_a_server_that_the_leader_does_not_confirm_ends_the_stream_without
             with pytest.raises(aio.AioRpcError) as ended:
                 await call.read()
         assert isinstance(error_from_rpc(ended.value), NoLeader)
+
+
+@in_virtual_time
+async def test_an_outage_is_logged_once_although_each_server_fails_in_other_words(caplog) -> None:
+    async with two_datacenters(east=1, west=1) as both:
+        await asyncio.sleep(1.0)
+        replica = both.west[0].role.replica
+        for address in ("10.0.0.1", "10.0.0.2", "10.0.0.1"):
+            replica._failed(Unavailable(f"{address} refuses the connection"))
+        replica._failed(PermissionDenied("ACL not found"))
+        reasons = [record.reason for record in caplog.records if record.message == "access control cannot be copied"]
+        assert reasons == ["10.0.0.1 refuses the connection", "ACL not found"]
