@@ -13,7 +13,7 @@ import pytest
 
 from rostra.common.rpc.channels import connect_outside
 from rostra.consensus.etcd import methods
-from rostra.consensus.etcd.failures import Compacted, Forbidden, OutOfSpace, Refused
+from rostra.consensus.etcd.failures import Compacted, Declined, Forbidden, OutOfSpace
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.members import MOVE_ON_S, Members
 from rostra.errors import NoLeader, Unavailable, UnknownOutcome
@@ -65,7 +65,7 @@ async def test_transactions_leases_and_watches(etcd: Etcd) -> None:
             await members.lease_revoke(lease)
             assert [event.type for event in (await watch.read()).events] == [1]
         assert await members.lease_keep_alive(lease) == 0
-        with pytest.raises(Refused, match="lease not found"):
+        with pytest.raises(Declined, match="lease not found"):
             await members.lease_revoke(lease)
 
 
@@ -180,7 +180,7 @@ async def test_users_and_tokens_that_are_no_longer_valid(tmp_path: Path) -> None
             etcd.ctl("user", "grant-role", "rostra", "rostra")
             with pytest.raises(Unavailable) as caught:
                 await first_changes(members, KEY)
-            assert not isinstance(caught.value, Refused)
+            assert not isinstance(caught.value, Declined)
             assert (await members.range(READ)).kvs[0].value == b"after"
             lease = await members.lease_grant(5)
             assert await members.lease_keep_alive(lease) == 5

@@ -11,7 +11,7 @@ from grpc import aio
 from rostra.errors import Unavailable, UnknownOutcome
 
 
-class Refused(Unavailable):
+class Declined(Unavailable):
     """etcd refused the request and did nothing. It will say the same again until somebody changes the cause."""
 
 
@@ -22,15 +22,15 @@ class OutOfSpace(UnknownOutcome):
     though, so a read shows what it did."""
 
 
-class Forbidden(Refused):
+class Forbidden(Declined):
     """The user may not do this, or user and password are wrong."""
 
 
-class TooLarge(Refused):
+class TooLarge(Declined):
     """The request exceeds ``--max-request-bytes`` of etcd."""
 
 
-class Compacted(Refused):
+class Compacted(Declined):
     """The revision that was asked for is forgotten. ``revision`` is the oldest that can be read; 0 if etcd did not say."""
 
     def __init__(self, message: str, revision: int = 0) -> None:
@@ -62,11 +62,11 @@ _TOO_LARGE: Final = "grpc: received message larger than max"
 """From etcd's gRPC, which reads no request far above the limit. Ours words it differently."""
 _WRONG_LOGIN: Final = "authentication failed"
 _FULL: Final = "space exceeded"
-_REFUSALS: Final[Mapping[type[Refused], Sequence[str]]] = {
+_REFUSALS: Final[Mapping[type[Declined], Sequence[str]]] = {
     Forbidden: ("permission denied", _WRONG_LOGIN, "user name"),
     TooLarge: ("request is too large", _TOO_LARGE),
     Compacted: ("has been compacted",),
-    Refused: ("lease not found", "too many operations"),
+    Declined: ("lease not found", "too many operations"),
 }
 """What etcd checks before it changes anything. No other error of it proves that."""
 
@@ -112,9 +112,9 @@ class Failure(Exception):
 
     def error(self) -> Unavailable:
         """The error for the caller, after a final failure."""
-        kind = OutOfSpace if self.finding is Finding.OVER else _refusal(str(self)) or Refused
+        kind = OutOfSpace if self.finding is Finding.OVER else _refusal(str(self)) or Declined
         return kind(f"etcd refuses: {self}")
 
 
-def _refusal(reason: str) -> type[Refused] | None:
+def _refusal(reason: str) -> type[Declined] | None:
     return next((kind for kind, texts in _REFUSALS.items() if any(text in reason for text in texts)), None)

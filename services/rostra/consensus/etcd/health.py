@@ -16,7 +16,7 @@ from typing import Final
 from prometheus_client import Gauge
 from prometheus_client.metrics_core import Metric
 
-from rostra.consensus.etcd.failures import Refused
+from rostra.consensus.etcd.failures import Declined
 from rostra.consensus.etcd.members import STATUS_S, Members
 from rostra.errors import Unavailable, Unsupported
 from rostra.etcd.wire_pb2 import StatusResponse
@@ -61,7 +61,7 @@ class Health:
         self._members = members
         self._interval_s = interval_s
         self._found: Mapping[str, StatusResponse] = {}
-        self._refusing: Mapping[str, Refused] = {}
+        self._refusing: Mapping[str, Declined] = {}
         self._reported: set[tuple[str, str]] = set()
         self._warned_at = 0.0
         self._missed: set[str] = set()
@@ -121,7 +121,7 @@ class Health:
         for endpoint, answer in zip(endpoints, answers, strict=True):
             if isinstance(answer, StatusResponse):
                 found[endpoint] = answer
-            elif isinstance(answer, Refused):
+            elif isinstance(answer, Declined):
                 refusing[endpoint] = answer
             elif not isinstance(answer, Unavailable):
                 raise answer

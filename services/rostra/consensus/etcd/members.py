@@ -19,7 +19,7 @@ from grpc import aio
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.consensus.etcd import methods
-from rostra.consensus.etcd.failures import Failure, Finding, Forbidden, OutOfSpace, Refused
+from rostra.consensus.etcd.failures import Declined, Failure, Finding, Forbidden, OutOfSpace
 from rostra.consensus.etcd.login import Login
 from rostra.consensus.etcd.member import Member
 from rostra.consensus.etcd.methods import Method
@@ -46,7 +46,7 @@ class Members:
     A call is repeated at the next member until ``within_s`` has passed. So a request that changes something **may be carried out more than
     once**: write it so that a repetition does no harm. Every method raises
 
-    - ``Refused``, or a subclass: etcd did nothing, and says why
+    - ``Declined``, or a subclass: etcd did nothing, and says why
     - ``OutOfSpace``: the database is full; the request is over, and may have been carried out
     - ``NoLeader``: no member could do it within the time, and nothing was done
     - ``UnknownOutcome``, only where the request changes something: an attempt may have been carried out, or may still be
@@ -113,7 +113,7 @@ class Members:
         return lease
 
     async def lease_revoke(self, lease: int, *, within_s: float = HOLD_S) -> None:
-        """Ends a lease, and deletes its keys. Raises ``Refused`` if it does not exist."""
+        """Ends a lease, and deletes its keys. Raises ``Declined`` if it does not exist."""
         await self._ask(methods.LEASE_REVOKE, wire_pb2.LeaseRevokeRequest(id=lease), within_s)
 
     async def lease_keep_alive(self, lease: int, *, within_s: float = HOLD_S) -> int:
@@ -126,7 +126,7 @@ class Members:
         return self._members[self._current].watch(request, self._login.token)
 
     async def status(self, endpoint: str) -> wire_pb2.StatusResponse:
-        """The state of one member. Raises ``Refused`` if it answers, but not with its state, and ``Unavailable`` if it does not."""
+        """The state of one member. Raises ``Declined`` if it answers, but not with its state, and ``Unavailable`` if it does not."""
         member = next(member for member in self._members if member.endpoint == endpoint)
         try:
             return await self._logged_in(partial(_ask, methods.STATUS, wire_pb2.StatusRequest()), member, STATUS_S)
@@ -144,7 +144,7 @@ class Members:
         answers = self._key_answers
         try:
             answer = await self._ask(method, request, within_s)
-        except (Refused, OutOfSpace) as error:
+        except (Declined, OutOfSpace) as error:
             self._key_answers, self.is_stuck = self._key_answers + 1, False
             if isinstance(error, Forbidden):
                 self.refusal = str(error)

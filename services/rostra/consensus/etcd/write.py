@@ -21,14 +21,14 @@ from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.inprocess import MAX_MESSAGE_BYTES
 from rostra.consensus.etcd.access import Access
 from rostra.consensus.etcd.clocks import Clocks
-from rostra.consensus.etcd.failures import OutOfSpace, Refused, TooLarge
+from rostra.consensus.etcd.failures import Declined, OutOfSpace, TooLarge
 from rostra.consensus.etcd.follow import Follower
 from rostra.consensus.etcd.keys import NONCE_BYTES, Batch
 from rostra.consensus.etcd.log import Election, append_request, appended_value, next_batch, no_op
 from rostra.consensus.service.limits import Limits
 from rostra.consensus.service.metrics import RAFT
 from rostra.consensus.service.proposals import Outcome
-from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, RostraError, UnknownOutcome
+from rostra.errors import BadRequest, Busy, NoLeader, NotLeader, NotReady, Refused, RostraError, UnknownOutcome
 from rostra.etcd import wire_pb2
 
 BATCH_BYTES: Final = 256 * 1024
@@ -210,12 +210,12 @@ class Writer:
                 answer = await self._access.txn(request)
             except OutOfSpace as error:
                 if await self._is_absent() and not open_at:
-                    raise Refused(str(error)) from None
+                    raise Refused(str(error)) from None  # every server would get this answer
                 open_at = first
                 await asyncio.sleep(RETRY_S)
             except UnknownOutcome:
                 open_at = first
-            except (Refused, NoLeader):
+            except (Declined, NoLeader):
                 if not open_at:
                     raise
                 await asyncio.sleep(RETRY_S)

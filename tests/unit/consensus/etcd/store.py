@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from rostra.consensus.etcd.failures import Compacted, Forbidden, OutOfSpace, Refused, TooLarge
+from rostra.consensus.etcd.failures import Compacted, Declined, Forbidden, OutOfSpace, TooLarge
 from rostra.etcd import wire_pb2 as wire
 
 PUT, DELETE = wire.EVENT_TYPE_PUT_UNSPECIFIED, wire.EVENT_TYPE_DELETE
@@ -71,7 +71,7 @@ class Store:
         if writes and self.full:
             raise OutOfSpace(FULL)
         if any(put.lease and put.lease not in self.leases for put in puts):
-            raise Refused("etcd refuses: requested lease not found")
+            raise Declined("etcd refuses: requested lease not found")
         revision, changed, responses = self.revision + 1, False, []
         for operation in operations:
             if operation.HasField("request_put"):

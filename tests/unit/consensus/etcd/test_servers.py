@@ -10,11 +10,10 @@ import pytest
 from rostra.common.model.consensus import Committed
 from rostra.consensus.core.model import EntryKind, ReadMode
 from rostra.consensus.etcd import snapshots
-from rostra.consensus.etcd.failures import Refused
 from rostra.consensus.etcd.membership import EtcdMembership
 from rostra.consensus.etcd.methods import delete, put, transaction
 from rostra.consensus.storage.storage import StorageFull
-from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, RostraError, UnknownOutcome, Unsupported
+from rostra.errors import BadRequest, Conflict, NoLeader, NotLeader, Refused, RostraError, UnknownOutcome, Unsupported
 from rostra.etcd import wire_pb2
 from rostra.v1 import consensus_pb2
 from tests.support.virtual_time import in_virtual_time
