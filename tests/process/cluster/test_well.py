@@ -25,7 +25,7 @@ BACK_S = 60.0
 
 
 def not_well(node: Node) -> dict[str, str]:
-    """The text and the advice of each verdict that is not passing. The disk is that of whoever runs the tests."""
+    """The text and the advice of each verdict that is not passing. The disk of the test's machine is not judged."""
     verdicts = node.api.get("/v1/console/status", within_s=15).json()["verdicts"]
     return {
         each["subject"]: f"{each['state']}: {each['text']} {each['advice']}"

@@ -56,6 +56,7 @@ def scene(tmp_path: Path) -> Iterator[Scene]:
             web_servers[name] = serve_web(town, town[name])
             stack.callback(web_servers[name].kill)
         holder = town[CLIENTS[0]]
+        eventually(lambda: "serfHealth" in holder.api.get(f"/v1/health/node/{holder.name}").text, SOON_S, "it can have a session")
         variables = {**program.environment, "CONSUL_HTTP_ADDR": holder.api.address, "CONSUL_HTTP_TOKEN": town.token}
         lock_command = Running(replace(program, environment=variables), tmp_path, ["lock", "shop", "echo held; exec sleep 1200"])
         stack.callback(lock_command.kill)
