@@ -170,7 +170,7 @@ class AclServiceServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def CreateInvitation(self, request, context):
-        """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
+        """CreateInvitation makes a token with which machines can join a secure cluster. ListAclRecords lists invitations, and
         DeleteAclRecord revokes one.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)

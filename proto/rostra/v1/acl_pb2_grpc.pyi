@@ -50,7 +50,7 @@ class AclServiceStub:
     CloneAclToken: _grpc.UnaryUnaryMultiCallable[_acl_pb2.CloneAclTokenRequest, _acl_pb2.CloneAclTokenResponse]
     """CloneAclToken makes a token with the links and the expiration time of another one."""
     CreateInvitation: _grpc.UnaryUnaryMultiCallable[_acl_pb2.CreateInvitationRequest, _acl_pb2.CreateInvitationResponse]
-    """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
+    """CreateInvitation makes a token with which machines can join a secure cluster. ListAclRecords lists invitations, and
     DeleteAclRecord revokes one.
     """
     ListAdmittedNodes: _grpc.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]
@@ -106,7 +106,7 @@ class AclServiceAsyncStub(AclServiceStub):
     CloneAclToken: _aio.UnaryUnaryMultiCallable[_acl_pb2.CloneAclTokenRequest, _acl_pb2.CloneAclTokenResponse]  # type: ignore[assignment]
     """CloneAclToken makes a token with the links and the expiration time of another one."""
     CreateInvitation: _aio.UnaryUnaryMultiCallable[_acl_pb2.CreateInvitationRequest, _acl_pb2.CreateInvitationResponse]  # type: ignore[assignment]
-    """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
+    """CreateInvitation makes a token with which machines can join a secure cluster. ListAclRecords lists invitations, and
     DeleteAclRecord revokes one.
     """
     ListAdmittedNodes: _aio.UnaryUnaryMultiCallable[_acl_pb2.ListAdmittedNodesRequest, _acl_pb2.ListAdmittedNodesResponse]  # type: ignore[assignment]
@@ -195,7 +195,7 @@ class AclServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _acl_pb2.CreateInvitationRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_acl_pb2.CreateInvitationResponse, _abc.Awaitable[_acl_pb2.CreateInvitationResponse]]:
-        """CreateInvitation makes a token with which machines can join a cluster that began with -init. ListAclRecords lists invitations, and
+        """CreateInvitation makes a token with which machines can join a secure cluster. ListAclRecords lists invitations, and
         DeleteAclRecord revokes one.
         """
 

@@ -119,7 +119,7 @@ class CatalogSettings(Struct, frozen=True, kw_only=True):
     access: AccessSettings | None = None
     audit: AuditSettings | None = None
     admission: AdmissionSettings | None = None
-    """None: this server was neither started with ``-init`` nor invited."""
+    """None: this is no server of a secure cluster."""
     secrets: SecretsSettings | None = None
     """Only with ``admission``."""
     first_backup: FirstBackup | None = None

@@ -36,7 +36,7 @@ def settle_tls(merged: Merged, diagnostics: Diagnostics, *, renews_itself: bool)
     if renews_itself:
         _lend_certificate(merged)
     elif merged.values["tls.grpc.use_auto_cert"]:
-        advice = "tls.grpc.use_auto_cert is not used without auto_encrypt.tls, -init or -invite"
+        advice = "tls.grpc.use_auto_cert is used only in a secure cluster, or with auto_encrypt.tls"
         diagnostics.warn(merged.origin("tls.grpc.use_auto_cert"), advice)
     for section in SECTIONS:
         _inherit(merged, section)

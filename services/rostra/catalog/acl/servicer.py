@@ -174,7 +174,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     async def CreateInvitation(self, request: acl_pb2.CreateInvitationRequest, context: Any) -> acl_pb2.CreateInvitationResponse:
         await self._require(Level.WRITE, request.header)
         if self._admissions is None:
-            raise Conflict("this cluster has no invitations: its first server was not started with -init")
+            raise Conflict("this cluster has no invitations: only a secure cluster has them (rostra init)")
         written = await self._write(
             self._admissions.new_invitation(Invitation(request.for_servers, request.max_uses), request.ttl_ns), request.header
         )
@@ -326,7 +326,7 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
 
     async def _fresh_members(self, header: common_pb2.RequestHeader) -> Members:
         if self._members is None:
-            raise Conflict("this cluster has no admitted nodes: it began neither with -init nor with rostra init")
+            raise Conflict("this cluster has no admitted nodes: only a secure cluster has them (rostra init)")
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return self._members
 

@@ -36,6 +36,6 @@ class CatalogParts(Struct, frozen=True, kw_only=True):
     leader: LeaderChannel
     datacenters: DatacenterRouter
     heritage: Callable[[], Heritage | None] = lambda: None
-    """Returns the keys of the cluster, for a backup. None unless it began with ``-init``."""
+    """Returns the keys of the cluster, for a backup. None unless it is a secure cluster."""
     seal_to: str = ""
     """The setting ``backup.seal_to``."""

@@ -23,7 +23,7 @@ def run(arguments: Sequence[str]) -> None:
 
             rostra agent -invite INVITATION -data-dir FOLDER
 
-        An invitation is a secret. One for servers gives full control of the cluster. The cluster must have begun with -init.
+        An invitation is a secret. One for servers gives full control of the cluster. Only a secure cluster has invitations.
         "rostra invite list" and "rostra invite revoke" manage invitations.
         """,
     )

@@ -8,7 +8,7 @@ WORKS = Support.WORKS
 
 BACKUP = (
     Key(WORKS, "backup.to", Kind.STRING, "", "Where this server saves backups by itself: a folder, or s3://BUCKET/PREFIX. Empty: nowhere. "
-        "In a cluster that began with -init, the default is backups in the data folder.", flags=("backup-to",), field="backups.to"),
+        "In a secure cluster, the default is backups in the data folder.", flags=("backup-to",), field="backups.to"),
     Key(WORKS, "backup.interval", Kind.DURATION, 3600.0, "Time between two backups, at least 1s.", field="backups.interval_s"),
     Key(WORKS, "backup.keep", Kind.INT, 24, "How many of its newest backups this server keeps.", field="backups.keep", minimum=1,
         maximum=100_000),
