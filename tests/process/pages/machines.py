@@ -1,9 +1,11 @@
-"""Machines that cost nothing: network namespaces on one bridge, each with a host name, a loopback device and a /var/lib of its own."""
+"""Machines that cost nothing: network namespaces on one bridge, each with a host name, a loopback device and a /var/lib of its own.
+Only /var/lib/shared is the same on all, like a folder of a file server."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 from collections.abc import Sequence
@@ -39,15 +41,16 @@ def ip(*arguments: str) -> None:
 class Machine:
     """Where commands run. The first is the namespace that this process is in; others are made when they are first named."""
 
-    def __init__(self, name: str = "", number: int = 0) -> None:
+    def __init__(self) -> None:
         self.prefix: Sequence[str] = ()
         self._holder: subprocess.Popen[bytes] | None = None
-        if name:
-            self._make(name, number)
 
-    def _make(self, name: str, number: int) -> None:
+    def make(self, name: str, number: int, shared: Path) -> None:
         """Its address is 10.0.0.NUMBER, in the order in which a page names machines."""
-        script = f"hostname {name} && mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/rostra && ip link set lo up && echo && exec sleep 600"
+        script = (
+            f"hostname {name} && mount -t tmpfs tmpfs /var/lib && mkdir /var/lib/rostra /var/lib/shared && "
+            f"mount --bind {shlex.quote(str(shared))} /var/lib/shared && ip link set lo up && echo && exec sleep 600"
+        )
         self._holder = subprocess.Popen(["unshare", "--net", "--uts", "--mount", "sh", "-c", script], stdout=subprocess.PIPE)
         assert self._holder.stdout is not None
         assert self._holder.stdout.readline(), f"no machine {name}"
@@ -57,6 +60,10 @@ class Machine:
         ip("link", "set", f"to-{number}", "master", BRIDGE, "up")
         for words in (["addr", "add", f"10.0.0.{number}/24", "dev", "eth0"], ["link", "set", "eth0", "up"]):
             subprocess.run([*self.prefix, "ip", *words], check=True, capture_output=True, timeout=30)
+
+    def lose_disk(self) -> None:
+        assert self._holder is not None, "only a machine with a name has a disk of its own"
+        subprocess.run([*self.prefix, "find", "/var/lib/rostra", "-mindepth", "1", "-delete"], check=True, timeout=30)
 
     def close(self) -> None:
         if self._holder is not None:
@@ -68,7 +75,9 @@ class Machine:
 class Machines:
     """All of a page, by name; the one without a name is where it begins."""
 
-    def __init__(self) -> None:
+    def __init__(self, shared: Path) -> None:
+        shared.mkdir()
+        self._shared = shared
         subprocess.run(["hostname", HOST_NAME], check=True)
         ip("link", "set", "lo", "up")
         self._by_name = {"": Machine()}
@@ -78,7 +87,8 @@ class Machines:
             if len(self._by_name) == 1:
                 ip("link", "add", BRIDGE, "type", "bridge")
                 ip("link", "set", BRIDGE, "up")
-            self._by_name[name] = Machine(name, len(self._by_name))
+            self._by_name[name] = Machine()
+            self._by_name[name].make(name, len(self._by_name) - 1, self._shared)
         return self._by_name[name]
 
     def close(self) -> None:

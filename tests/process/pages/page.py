@@ -9,10 +9,12 @@
     <!-- file: NAME -->           a file to write
     <!-- stop: WHAT -->           no block: Ctrl-C in the terminal of the run whose command has this text in it
     <!-- kill: WHAT -->           no block: kill -9
+    <!-- lose on MACHINE -->      no block: kill -9 for all that runs there, and an empty /var/lib/rostra
     <!-- needs: PROGRAM -->       no block: what the page needs on PATH beside rostra
     <!-- only shown: REASON -->   a block that cannot be run here
 
-``on MACHINE``, or ``on MACHINE, MACHINE``, after the first words says on which machines of several, one after the other.
+``on MACHINE``, or ``on MACHINE, MACHINE``, after the first words says on which machines of several, one after the other. With ``stop``
+and ``kill`` it can take the place of the text. All machines have the same working folder, and the same /var/lib/shared.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 WITH_BLOCK = ("run", "run each", "try", "try until", "expect", "file", "only shown")
-WITHOUT_BLOCK = ("stop", "kill", "needs")
+WITHOUT_BLOCK = ("stop", "kill", "lose", "needs")
 KINDS = "|".join(sorted(WITH_BLOCK + WITHOUT_BLOCK, key=len, reverse=True))
 MARK = re.compile(rf"^<!-- (?P<kind>{KINDS})(?: on (?P<machines>[\w-]+(?:, [\w-]+)*))?(?:: (?P<name>.+))? -->$")
 FENCE = re.compile(r"^(?P<fence>```+)(?P<language>\w*)\s*$")

@@ -44,8 +44,9 @@ class Refuted(Exception):
 class Started:
     """A terminal in which something goes on. ``typed`` is the other end of its standard input."""
 
-    def __init__(self, commands: str, process: subprocess.Popen[bytes], output: Path, typed: int) -> None:
+    def __init__(self, commands: str, machine: str, process: subprocess.Popen[bytes], output: Path, typed: int) -> None:
         self.commands = commands
+        self.machine = machine
         self.process = process
         self.was_ended = False
         self._output = output
@@ -81,7 +82,7 @@ class Player:
         work = folder / "work"
         self._state.write_text("")
         self._state.with_name("shell.cwd").write_text(f"{work}\n")
-        self._machines = Machines()
+        self._machines = Machines(folder / "shared")
         self._started: list[Started] = []
         self._before: Step | None = None
 
@@ -118,9 +119,14 @@ class Player:
                 (self._folder / step.name).parent.mkdir(parents=True, exist_ok=True)
                 (self._folder / step.name).write_text(step.text)
             case "stop":
-                self._running(step.name).end(signal.SIGINT)
+                self._end(step, signal.SIGINT)
             case "kill":
-                self._running(step.name).end(signal.SIGKILL)
+                self._end(step, signal.SIGKILL)
+            case "lose":
+                for machine in step.machines:
+                    for terminal in self._running("", machine):
+                        terminal.end(signal.SIGKILL)
+                    self._machines.find(machine).lose_disk()
             case "expect" | "needs":
                 pass  # the first was seen to when the step before was done, the other before the page began
 
@@ -140,7 +146,7 @@ class Player:
         theirs, ours = os.pipe()
         with path.open("wb") as output, open(theirs) as nothing:
             process = subprocess.Popen(words, stdin=nothing, stdout=output, stderr=output, start_new_session=True, pass_fds=[requests])
-        self._started.append(Started(commands, process, path, ours))
+        self._started.append(Started(commands, machine, process, path, ours))
         if expected:
             self._until_shown(self._started[-1], expected)
 
@@ -162,16 +168,22 @@ class Player:
             if done.returncode == 0 and is_expected and step.name in shown:
                 return
             if time.monotonic() >= deadline:
-                logs = "\n".join(f"--- {terminal.commands}\n{terminal.output}" for terminal in self._started)
+                logs = "\n".join(f"--- {terminal.machine} {terminal.commands}\n{terminal.output}" for terminal in self._started)
                 print(logs)
                 raise Refuted(f"exit code {done.returncode}, shows\n{shown}\nexpected:\n{expected or step.name}")
             time.sleep(max(PAUSE_S, PAUSE_SHARE * (time.monotonic() - began)))
 
-    def _running(self, text: str) -> Started:
-        found = [terminal for terminal in self._started if terminal.process.poll() is None and text in terminal.commands]
-        if len(found) != 1:
-            raise Refuted(f"{len(found)} terminals with {text!r}")
-        return found[0]
+    def _end(self, step: Step, number: signal.Signals) -> None:
+        for machine in step.machines:
+            found = self._running(step.name, machine)
+            if len(found) != 1:
+                raise Refuted(f"{len(found)} terminals with {step.name!r} on {machine or 'any machine'}")
+            found[0].end(number)
+
+    def _running(self, text: str, machine: str) -> list[Started]:
+        """Without a machine, those of all."""
+        running = (terminal for terminal in self._started if terminal.process.poll() is None)
+        return [terminal for terminal in running if text in terminal.commands and machine in ("", terminal.machine)]
 
     def _assert_alive(self) -> None:
         """What was started goes on until the page ends it, or has ended well."""
