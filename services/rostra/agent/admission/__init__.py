@@ -9,8 +9,10 @@
 ``from_backup`` copies the backup of ``-init-from``, and takes its secrets
 ``from_log`` takes the secrets from a log on etcd; ``log_rules`` decides whether the server may start on it
 ``office``   answers its requests
-``renewal``  renews the certificate while the node runs
+``renewal``  the loop of a running node; ``gossip_view`` has the servers for it, and ``outcomes`` logs and counts
 ``reporter`` reports to the servers, and stores the secrets that they send; ``report_times`` says when
+``auto_encrypt`` takes the place of ``reporter`` on a node that is not admitted
+``environment``  the clock and the way to a port, which tests replace
 ``proof``    signs a report with the key of the node
 ``authority_files``  reads the authorities that programs fetch
 """

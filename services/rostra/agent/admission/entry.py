@@ -13,6 +13,7 @@ import uuid
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.newcomer import Newcomer, any_server
@@ -21,7 +22,6 @@ from rostra.agent.config.addresses.machine import is_unspecified
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.authority import certify, fingerprint, read_public_key
 from rostra.agent.tls.connector import CertificateNames
-from rostra.agent.tls.material import utc_now
 from rostra.common.admission.cluster_file import ClusterFile
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite, read_invitation
@@ -42,10 +42,10 @@ LOOK_S: Final = 0.1
 GOSSIP_KEY_BYTES: Final = 32
 
 
-async def enter(loaded: Loaded, open_log: OpenLog | None = None) -> None:
+async def enter(loaded: Loaded, open_log: OpenLog | None = None, environment: Environment = REAL) -> None:
     """Returns when the data folder has all that the roles need. The caller must then load the settings again. Raises ``RostraError``.
     ``open_log`` is for a server whose log is not in its data folder."""
-    settings, keys = loaded.settings, NodeKeys(loaded.settings)
+    settings, keys = loaded.settings, NodeKeys(loaded.settings, environment.date)
     admission, folder = settings.admission, keys.folder
     last = folder.papers if admission.is_on else folder.client_authorities if admission.issues else folder.certificate
     if "gossip" not in settings.roles.run:
@@ -56,7 +56,7 @@ async def enter(loaded: Loaded, open_log: OpenLog | None = None) -> None:
         held = DataFolder(folder.data, ["gossip"])
         try:
             if not last.exists():  # another process may have had the lock
-                await _first_start(loaded, keys, held, open_log)
+                await _first_start(loaded, keys, held, open_log, environment)
         finally:
             held.release()
     elif admission.is_on:
@@ -92,21 +92,21 @@ def _refuse_used_folder(settings: Settings) -> None:
         raise RostraError(f"{flag}: the data folder {data} belongs to a cluster already, which stays as it is: use an empty folder")
 
 
-async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None) -> None:
+async def _first_start(loaded: Loaded, keys: NodeKeys, data: DataFolder, open_log: OpenLog | None, environment: Environment) -> None:
     settings = loaded.settings
     if not settings.admission.is_on:
         _begin_auto_encrypt(settings, keys)
     elif not is_identity(settings.identity.node_name):
         raise RostraError("the name of an admitted node may have only letters, digits, and inner . - _: choose another with -node")
     elif settings.admission.init:
-        await _refuse_second_cluster(settings)
+        await _refuse_second_cluster(settings, environment)
         await _begin_cluster(loaded, keys, open_log)
     elif open_log is not None:
-        await _enter_by_log(settings, keys, data, open_log)
+        await _enter_by_log(settings, keys, data, open_log, environment)
     elif (file := settings.admission.cluster_file) is not None:
-        await _join_or_begin(settings, keys, file)
+        await _join_or_begin(settings, keys, file, environment)
     else:
-        await _join(settings, keys, read_invitation(settings.admission.invite))
+        await _join(settings, keys, read_invitation(settings.admission.invite), environment)
 
 
 def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
@@ -118,11 +118,11 @@ def _begin_auto_encrypt(settings: Settings, keys: NodeKeys) -> None:
         replace_file(keys.folder.client_authorities, authority.certificate)
     else:
         key = read_public_key(keys.public_key())
-        replace_file(keys.folder.certificate, certify(authority, "client", key, utc_now(), keys.lifetime, ["waiting.invalid"]))
+        replace_file(keys.folder.certificate, certify(authority, "client", key, keys.date(), keys.lifetime, ["waiting.invalid"]))
 
 
-async def _refuse_second_cluster(settings: Settings) -> None:
-    if address := await any_server(settings):
+async def _refuse_second_cluster(settings: Settings, environment: Environment) -> None:
+    if address := await any_server(settings, environment):
         flag = "-init-from" if settings.admission.init_from else "-init"
         raise RostraError(
             f"{flag}: a cluster exists already at {address}, and this server would begin a second one. To join it, run "
@@ -130,29 +130,29 @@ async def _refuse_second_cluster(settings: Settings) -> None:
         )
 
 
-async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile) -> None:
+async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, environment: Environment) -> None:
     """The secrets of the file may be out of date, so a cluster that answers comes first."""
     invite = file.invite(for_servers=True)
-    if not settings.server.voters_expected or await Newcomer(settings, invite).finds_cluster():
-        await _join(settings, keys, invite)
+    if not settings.server.voters_expected or await Newcomer(settings, invite, environment).finds_cluster():
+        await _join(settings, keys, invite, environment)
         return
     _begin_from_file(settings, keys, file, file.heritage)
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
-async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, open_log: OpenLog) -> None:
+async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, open_log: OpenLog, environment: Environment) -> None:
     """The log outlives all servers, so it comes first. A cluster that answers without that log shows that the settings are wrong."""
     file = settings.admission.cluster_file
     invite = read_invitation(settings.admission.invite) if file is None else file.invite(for_servers=True)
     async with open_log(invite.datacenter) as reader:
         first_secrets = None
-        if file is not None and (await reader.has_log() or not await Newcomer(settings, invite).finds_cluster()):
+        if file is not None and (await reader.has_log() or not await Newcomer(settings, invite, environment).finds_cluster()):
             first_secrets = file.heritage
         place = await reader.place_for(settings.identity.node_name, invite, first_secrets=first_secrets)
     if place.node_id:
         data.keep_node_id(place.node_id)
     if file is None:
-        await _join(settings, keys, invite)
+        await _join(settings, keys, invite, environment)
     else:
         _begin_from_file(settings, keys, file, place.secrets, place.cluster_id)
         log.info("took the secrets from the log in etcd", extra={"epoch": place.secrets.epoch})
@@ -224,11 +224,11 @@ def _address_line(settings: Settings) -> str:
     return ""
 
 
-async def _join(settings: Settings, keys: NodeKeys, invite: Invite) -> None:
+async def _join(settings: Settings, keys: NodeKeys, invite: Invite, environment: Environment) -> None:
     folder, public_key = keys.folder, keys.public_key()
     node = settings.identity.node_name
     request = Admit(invite.secret, invite.expires_s, node, public_key.decode(), _chosen_secret(folder.token, node))
-    answer = await Newcomer(settings, invite).admitted(request)
+    answer = await Newcomer(settings, invite, environment).admitted(request)
     if answer.heritage is not None:
         _inherit(keys, answer.heritage, invite.datacenter)
     else:

@@ -98,6 +98,11 @@ async def ask(address: str, context: ssl.SSLContext, name: str, request: Request
         raise Unavailable(f"{address}: {error.strerror or 'no answer'}") from None
     except (EOFError, ValueError, OverflowError, RecursionError, asyncio.LimitOverrunError, msgspec.DecodeError):
         raise Unavailable(f"{address}: no answer of an admission port") from None
+    return checked(address, request, answer)
+
+
+def checked(address: str, request: Request, answer: Answer) -> Answer:
+    """Returns the answer, or raises its error like ``ask``."""
     if answer.error and isinstance(request, ShowAuthority):  # the server may be unverified, so its words are not repeated
         raise Unavailable(f"{address}: it shows no authority")
     if answer.error:

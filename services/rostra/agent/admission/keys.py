@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -66,7 +66,7 @@ def is_servers_name(name: str, names: CertificateNames) -> bool:
 
 
 def certify_member(
-    secrets: Heritage, kind: str, names: CertificateNames, node: str, key: bytes, address: str, lifetime: timedelta
+    secrets: Heritage, kind: str, names: CertificateNames, node: str, key: bytes, address: str, lifetime: timedelta, now: datetime
 ) -> bytes:
     """The certificate of an admitted ``server`` or ``client`` with this public key, and the bridges. It also serves for HTTPS."""
     own = f"{node.lower()}.node.{names.server.split('.', 2)[2]}"
@@ -74,15 +74,17 @@ def certify_member(
     addresses = dict.fromkeys(("127.0.0.1", "::1"))
     with suppress(ValueError):
         addresses[str(ipaddress.ip_address(address.partition("%")[0]))] = None
-    leaf = certify(_signer(secrets), kind, read_public_key(key), utc_now(), lifetime, hosts, list(addresses), uri=NODE_URI + node.lower())
+    leaf = certify(_signer(secrets), kind, read_public_key(key), now, lifetime, hosts, list(addresses), uri=NODE_URI + node.lower())
     return leaf + "".join(secrets.bridges).encode()
 
 
 class NodeKeys:
     """The methods raise ``OSError`` if a file cannot be read or written."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, date: Callable[[], datetime] = utc_now) -> None:
         self.folder = AdmissionFolder(settings.server.data_dir)
+        self.date = date
+        """The wall clock, from which new certificates are valid."""
         self._settings = settings
 
     def public_key(self) -> bytes:
@@ -123,7 +125,8 @@ class NodeKeys:
         secrets, file = self._stored(), self.folder.certificate
         _keep(self.folder.authority_key, secrets.authority_key.encode())
         _keep(self.folder.authority, "".join(secrets.trusted).encode())
-        chain = certify_member(secrets, "server", names, self._settings.identity.node_name, self.public_key(), address, self.lifetime)
+        node = self._settings.identity.node_name
+        chain = certify_member(secrets, "server", names, node, self.public_key(), address, self.lifetime, self.date())
         if not is_due and file.exists() and has_same_terms(file.read_bytes(), chain):
             return False
         replace_file(file, chain)

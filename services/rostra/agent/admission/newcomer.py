@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from datetime import UTC, datetime
 from ssl import PEM_FOOTER, SSLContext
 from typing import Final
 
-from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority, ask
+from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.exchange import Admit, Answer, ShowAuthority
 from rostra.agent.admission.keys import NodeKeys
-from rostra.agent.admission.servers import admission_addresses
+from rostra.agent.admission.servers import NoAnswer, admission_addresses, first_answer
 from rostra.agent.config import Settings
 from rostra.agent.tls.authority import fingerprint, first_certificate
 from rostra.agent.tls.connector import CertificateNames
@@ -26,13 +26,18 @@ log = logging.getLogger("rostra.agent")
 TRY_AGAIN_S: Final = 2.0
 
 
+class OtherAuthority(Unavailable):
+    """The server does not have the authority of the invitation."""
+
+
 class Newcomer:
     """Asks at the addresses of the invitation, and at the hosts of ``-retry-join``. Only a server that proves the authority of the
     invitation gets its secret."""
 
-    def __init__(self, settings: Settings, invite: Invite) -> None:
+    def __init__(self, settings: Settings, invite: Invite, environment: Environment = REAL) -> None:
         self._settings = settings
         self._invite = invite
+        self._environment = environment
         self._name = CertificateNames.of(invite.datacenter, invite.domain).server
         self._flag = "-invite" if settings.admission.invite else "-init-from"
         self._logged = ""
@@ -45,18 +50,16 @@ class Newcomer:
 
     async def ask_once(self, request: Admit) -> Answer | None:
         """Like ``admitted``, but returns None if no server can decide now."""
-        reasons: list[RostraError] = []
-        for address in await admission_addresses(self._settings, self._invite.addresses):
-            try:
-                return await ask(address, await self._context(address), self._name, request)
-            except PermissionDenied as error:
-                raise RostraError(f"{self._flag}: {error}") from None
-            except RostraError as error:
-                reasons.append(error)
-        self._end_if_hopeless(reasons := reasons or [Unavailable("no address of a server was found")])
-        if (reason := "; ".join(sorted(map(str, reasons)))) != self._logged:
-            self._logged = reason
-            log.warning("no server has admitted this node yet: trying again", extra={"reason": reason})
+        addresses = await admission_addresses(self._settings, self._invite.addresses)
+        try:
+            return await first_answer(addresses, lambda address: self._ask(address, request))
+        except PermissionDenied as error:
+            raise RostraError(f"{self._flag}: {error}") from None
+        except NoAnswer as failure:
+            self._end_if_hopeless(failure)
+            if str(failure) != self._logged:
+                self._logged = str(failure)
+                log.warning("no server has admitted this node yet: trying again", extra={"reason": self._logged})
         return None
 
     async def finds_cluster(self) -> bool:
@@ -64,16 +67,19 @@ class Newcomer:
 
         async def has_begun(address: str) -> bool:
             try:
-                return not (await ask(address, await self._context(address), self._name, ShowAuthority())).is_new
+                return not (await self._ask(address, ShowAuthority())).is_new
             except RostraError:
                 return False
 
         return any(await asyncio.gather(*map(has_begun, await admission_addresses(self._settings, self._invite.addresses))))
 
+    async def _ask(self, address: str, request: Admit | ShowAuthority) -> Answer:
+        return await self._environment.ask(address, await self._context(address), self._name, request)
+
     async def _context(self, address: str) -> SSLContext:
         """Trusts the authority that has the fingerprint. The server is not verified yet, so its answer can only make this node go on to
         the next one."""
-        answer = await ask(address, client_context(is_verified=False), self._name, ShowAuthority())
+        answer = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
         try:
             shown = [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
         except ValueError:
@@ -82,18 +88,18 @@ class Newcomer:
             raise Unavailable(f"{address}: it shows no authority")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
         if authority is None:
-            raise RostraError(f"{address} is a server of another cluster: its authority lacks the fingerprint of the invitation")
+            raise OtherAuthority(f"{address} is a server of another cluster: its authority lacks the fingerprint of the invitation")
         if answer.is_new:
             raise Unavailable(f"{address}: its cluster has not begun yet")
         return client_context(authorities=authority.decode())
 
-    def _end_if_hopeless(self, reasons: Sequence[RostraError]) -> None:
+    def _end_if_hopeless(self, failure: NoAnswer) -> None:
         """With ``-retry-join``, the next round may find other servers."""
-        if not self._settings.join.retry_join and not any(isinstance(each, Unavailable) for each in reasons):
-            raise RostraError(f"{self._flag}: {reasons[0]}")
-        if 0 < self._invite.expires_s < time.time():
+        if not self._settings.join.retry_join and failure.reasons and all(isinstance(each, OtherAuthority) for each in failure.reasons):
+            raise RostraError(f"{self._flag}: {failure}")
+        if 0 < self._invite.expires_s < self._environment.date().timestamp():
             ended = f"{datetime.fromtimestamp(self._invite.expires_s, UTC):%Y-%m-%d %H:%M:%S} UTC"
-            raise RostraError(f"{self._flag}: the invitation expired on {ended}, and no server answers: {reasons[0]}")
+            raise RostraError(f"{self._flag}: the invitation expired on {ended}, and no server answers: {failure}")
 
 
 class LateAdmission(Part):
@@ -103,12 +109,13 @@ class LateAdmission(Part):
 
     name = "admission"
 
-    def __init__(self, settings: Settings, has_log: Callable[[], bool]) -> None:
+    def __init__(self, settings: Settings, has_log: Callable[[], bool], environment: Environment = REAL) -> None:
         keys = NodeKeys(settings)
         papers = keys.folder.read_papers()
         assert papers is not None, "the roles start after the admission"
         secret = papers.first_tokens.server_invitation
-        self._newcomer = Newcomer(settings, Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain))
+        invite = Invite((), papers.fingerprint, secret, True, 0, papers.datacenter, papers.domain)
+        self._newcomer = Newcomer(settings, invite, environment)
         self._request = Admit(secret, 0, papers.node, keys.public_key().decode(), papers.token)
         self._has_log = has_log
 
@@ -122,12 +129,12 @@ class LateAdmission(Part):
         await asyncio.Event().wait()
 
 
-async def any_server(settings: Settings) -> str:
+async def any_server(settings: Settings, environment: Environment) -> str:
     """The admission port of a server of any cluster at ``-retry-join``; empty if none answers."""
 
     async def answering(address: str) -> str:
         try:
-            await ask(address, client_context(is_verified=False), "server", ShowAuthority())
+            await environment.ask(address, client_context(is_verified=False), "server", ShowAuthority())
         except RostraError:
             return ""
         return address

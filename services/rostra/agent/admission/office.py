@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec.structs import replace
 from prometheus_client import Counter
@@ -14,7 +14,6 @@ from rostra.agent.admission.keys import NodeKeys, certify_member, is_servers_nam
 from rostra.agent.admission.proof import is_signed
 from rostra.agent.tls.authority import certify, key_digest, read_public_key
 from rostra.agent.tls.connector import CertificateNames
-from rostra.agent.tls.material import utc_now
 from rostra.common.model.access import Membership
 from rostra.common.model.addresses import host_port
 from rostra.common.model.admission import Heritage
@@ -23,7 +22,9 @@ from rostra.common.rpc.failed_logins import FailureLimit
 from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied, RostraError
 
 if TYPE_CHECKING:
-    from rostra.catalog.role import CatalogRole
+    from rostra.catalog.admission.admissions import Admissions
+    from rostra.catalog.admission.reports import Reports
+    from rostra.catalog.admission.secrets import SecretsKeeper
 
 log = logging.getLogger("rostra.agent")
 
@@ -35,10 +36,25 @@ _HOST_NAME: Final = re.compile(r"(\*\.)?[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 _REQUESTS: Final = Counter("rostra_admission_requests", "Requests to admit a node or to renew its certificate", ["kind", "outcome"])
 
 
+class Catalog(Protocol):
+    """What the port needs of the catalog in its process. With ``auto_encrypt``, the three attributes are None."""
+
+    admissions: Admissions | None
+    reports: Reports | None
+    secrets: SecretsKeeper | None
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the server still waits for the beginning of its cluster."""
+
+    async def check_renewal(self, node: str, secret: str) -> None:
+        """Raises ``PermissionDenied`` unless the token may get a client's certificate for the node."""
+
+
 class Office:
     """``keys`` has the authority of this server."""
 
-    def __init__(self, catalog: CatalogRole, keys: NodeKeys, names: CertificateNames) -> None:
+    def __init__(self, catalog: Catalog, keys: NodeKeys, names: CertificateNames) -> None:
         self._catalog = catalog
         self._keys = keys
         self._names = names
@@ -73,7 +89,7 @@ class Office:
             answer = Answer(heritage=reports.secrets(), servers=self._servers())
         else:
             answer = self._for_client(reports.secrets(), request, reports.own_address(request.node, "", host))
-        in_log = self._catalog.driver.state.store.access.heritage
+        in_log = self._catalog.secrets.present if self._catalog.secrets else None
         return replace(answer, epoch=in_log.epoch if in_log else 0)
 
     async def _renew(self, request: Renew, host: str) -> Answer:
@@ -91,7 +107,8 @@ class Office:
         return replace(answer, epoch=secrets.epoch, authorities=secrets.fingerprints)
 
     def _for_client(self, secrets: Heritage, request: Admit | Renew, address: str) -> Answer:
-        chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, self._keys.lifetime)
+        keys = self._keys
+        chain = certify_member(secrets, "client", self._names, request.node, request.key.encode(), address, keys.lifetime, keys.date())
         trusted = "".join(secrets.trusted)
         return Answer(authority=trusted, certificate=chain.decode(), gossip_keys=secrets.gossip_keys, servers=self._servers())
 
@@ -117,5 +134,5 @@ class Office:
                 raise BadRequest(f"auto_encrypt.dns_san: {name[:255]!r} is no host name, or could be taken for a server's", field="dns_san")
         authority, public = self._keys.authority(), read_public_key(request.key.encode())
         names, addresses = [self._names.client, "localhost", *request.names], ["127.0.0.1", "::1", *request.addresses]
-        signed = certify(authority, "client", public, utc_now(), self._keys.lifetime, names, addresses)
+        signed = certify(authority, "client", public, self._keys.date(), self._keys.lifetime, names, addresses)
         return Answer(authority=authority.certificate.decode(), certificate=signed.decode())

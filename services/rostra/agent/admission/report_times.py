@@ -1,8 +1,9 @@
-"""When an admitted node reports (docs/design/admission.md#members). Pure."""
+"""When a running node asks at an admission port (docs/design/admission.md#members). Pure."""
 
 from __future__ import annotations
 
 import random
+from collections.abc import Set
 from typing import Final
 
 SHORTEST_PAUSE_S: Final = 0.5
@@ -22,11 +23,19 @@ class ReportTimes:
         self.may_be_cut_off = False
         """Gossip shows at least as many failed servers as living ones."""
         self._rng = rng
+        self._living: Set[str] = frozenset()
+        """The names of the living servers at the last look."""
         self._not_before = 0.0
         self._pause_s = SHORTEST_PAUSE_S
         self._news_at: float | None = None
         self._doubt_s = 0.0
         """Tags can be forged. Each report that a tag has caused in vain doubles the wait before the next."""
+
+    def see_living(self, names: Set[str], now: float) -> None:
+        """Notes the living servers, to find those that have come."""
+        if names - self._living:
+            self.server_came(now)
+        self._living = names
 
     def see_servers(self, living: int, failed: int) -> None:
         """A node that may be cut off owes a report. The servers in its sight may be removed meanwhile, and then never announce the new

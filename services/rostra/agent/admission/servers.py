@@ -1,12 +1,13 @@
-"""Finds admission ports without gossip, for a node that has no gossip key or an old one."""
+"""Finds admission ports without gossip, for a node that has no gossip key or an old one, and asks one after the other."""
 
 from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from itertools import chain
 
+from rostra.agent.admission.exchange import Answer
 from rostra.agent.config import Settings
 from rostra.common.model.addresses import host_port
 from rostra.common.programs.look_ups import LookUp
@@ -14,6 +15,25 @@ from rostra.errors import BadRequest, Unavailable
 from rostra.gossip.auto_join.finder import Finder
 from rostra.gossip.joining import FOUND_JOINS, resolve
 from rostra.gossip.wire.address import Address
+
+
+class NoAnswer(Unavailable):
+    """No server has answered. ``reasons`` has the error of each that was asked."""
+
+    def __init__(self, reasons: Sequence[Unavailable]) -> None:
+        super().__init__("; ".join(sorted(map(str, reasons))) or "no address of a server was found")
+        self.reasons = reasons
+
+
+async def first_answer(addresses: Iterable[str], ask: Callable[[str], Awaitable[Answer]]) -> Answer:
+    """Asks each address once, until a server answers or refuses for good. Raises ``PermissionDenied`` or ``NoAnswer``."""
+    reasons: list[Unavailable] = []
+    for address in dict.fromkeys(addresses):
+        try:
+            return await ask(address)
+        except Unavailable as error:
+            reasons.append(error)
+    raise NoAnswer(reasons)
 
 
 async def admission_addresses(settings: Settings, known: Sequence[str] = ()) -> list[str]:

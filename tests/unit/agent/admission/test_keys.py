@@ -42,7 +42,7 @@ def after_changes(count: int) -> Heritage:
 
 
 def chain_of(secrets: Heritage, kind: str = "server", node: str = "one", address: str = "10.0.0.1") -> bytes:
-    return certify_member(secrets, kind, NAMES, node, public_part(KEY), address, timedelta(hours=1))
+    return certify_member(secrets, kind, NAMES, node, public_part(KEY), address, timedelta(hours=1), utc_now())
 
 
 @pytest.mark.parametrize("known", [0, 1, MAX_FORMER], ids=["present", "former", "oldest"])

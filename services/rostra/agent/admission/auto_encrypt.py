@@ -1,0 +1,123 @@
+"""With ``auto_encrypt``, a client asks for its certificate, and every node fetches the authorities of all servers
+(docs/design/admission.md#auto_encrypt)."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+
+from rostra.agent.admission.environment import REAL, Environment
+from rostra.agent.admission.exchange import Answer, Renew, Request, ShowAuthority
+from rostra.agent.admission.gossip_view import GossipView
+from rostra.agent.admission.keys import NodeKeys
+from rostra.agent.admission.outcomes import NOT_RENEWED, RENEWALS, Failures, note_renewal
+from rostra.agent.admission.report_times import ReportTimes
+from rostra.agent.admission.servers import first_answer
+from rostra.agent.config import Settings
+from rostra.agent.tls.authority import first_certificate
+from rostra.agent.tls.certificates import Certificates
+from rostra.agent.tls.connector import CertificateNames
+from rostra.common.client_tls import client_context
+from rostra.common.durable import replace_file
+from rostra.common.model.admission import Issuer
+from rostra.common.model.identity import Identity
+from rostra.errors import RostraError, Unavailable
+
+
+class AutoEncrypt:
+    """It has no timer: the owner calls ``step``. ``token`` returns the secret of the agent's token. ``load`` loads the files of the node
+    into this process."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        identity: Identity,
+        own: Certificates,
+        token: Callable[[], str],
+        view: GossipView,
+        load: Callable[[], None],
+        environment: Environment = REAL,
+    ) -> None:
+        self._settings = settings
+        self._identity = identity
+        self._own = own
+        self._token = token
+        self._view = view
+        self._load = load
+        self._environment = environment
+        self._keys = NodeKeys(settings, environment.date)
+        self._names = CertificateNames.of(identity.datacenter, settings.dns.domain)
+        self._times = ReportTimes(random.Random())
+        self._failures = Failures(NOT_RENEWED)
+        self._issued_by = self._keys.authority_name()
+        """The authority of this node's certificate."""
+        self._trusted = {self._issued_by}
+        """The authorities that this node has stored since its start."""
+
+    async def step(self) -> bool:
+        """Does what is due. Returns whether something is left to do."""
+        clock = asyncio.get_running_loop().time
+        self._times.see_living({each.name for each in self._view.living}, clock())
+        if self._times.is_due(clock(), has_need=self._has_need(), has_news=False):
+            try:
+                if self._needs_certificate():
+                    await self._renew()
+                await self._store_authorities()
+            except (RostraError, OSError) as error:
+                RENEWALS.labels("failed").inc()
+                self._failures.note(error)
+                self._times.failed(clock())
+            else:
+                self._failures.end()
+                self._times.answered(clock(), has_learned=False)
+        return self._has_need()
+
+    def _has_need(self) -> bool:
+        return self._needs_certificate() or bool(self._unknown_issuers())
+
+    def _needs_certificate(self) -> bool:
+        """A new server trusts only the authorities of living ones."""
+        if not self._own.settings.renews_itself:
+            return False
+        living = {issuer.authority for issuer in self._view.issuers}
+        is_orphan = not self._issued_by or (bool(living) and self._issued_by not in living)
+        return is_orphan or self._own.material.lifetimes[0].is_due(self._environment.date())
+
+    def _unknown_issuers(self) -> list[Issuer]:
+        return [issuer for issuer in self._view.issuers if issuer.authority not in self._trusted]
+
+    async def _renew(self) -> None:
+        """Asks its last issuer first, because programs trust that one for certain."""
+        admission, issuers = self._settings.admission, self._view.issuers
+        if not issuers:
+            raise Unavailable("gossip shows no living server that issues certificates")
+        issuers = sorted(random.sample(issuers, len(issuers)), key=lambda each: each.authority != self._issued_by)
+        request = Renew(self._identity.name, self._keys.public_key().decode(), self._token(), admission.dns_san, admission.ip_san)
+        answer = await first_answer((each.address for each in issuers), lambda address: self._ask(address, request))
+        await asyncio.to_thread(self._keys.keep_certificate, answer.certificate, answer.authority)
+        self._issued_by = self._keys.authority_name()
+        self._load()
+        note_renewal(self._own, self._environment.date())
+
+    async def _ask(self, address: str, request: Request) -> Answer:
+        """Verifies the server as a connection to its server port would."""
+        context = client_context(authorities=self._own.material.authorities.decode("ascii", "ignore"))
+        context.check_hostname = self._own.settings.verify_server_hostname
+        return await self._environment.ask(address, context, self._names.server, request)
+
+    async def _store_authorities(self) -> None:
+        """Stores the authorities of all servers. A server then accepts their clients. A client only shows them to programs."""
+        failure, file = None, self._keys.folder.client_authorities
+        for issuer in self._unknown_issuers():
+            try:
+                authority = first_certificate((await self._ask(issuer.address, ShowAuthority())).authority.encode())
+            except (Unavailable, ValueError) as error:
+                failure = Unavailable(f"the authority of another server is unknown: {error}")
+                continue
+            if authority not in (known := file.read_bytes() if file.exists() else b""):
+                await asyncio.to_thread(replace_file, file, known + authority)
+            self._trusted.add(issuer.authority)
+            self._load()
+        if failure is not None:
+            raise failure

@@ -1,0 +1,62 @@
+"""The servers of the datacenter, and the number of its members, as this node's gossip shows them."""
+
+from __future__ import annotations
+
+import asyncio
+
+from rostra.agent.admission.keys import LOOK_S
+from rostra.common.model.admission import Issuer, issuer_of
+from rostra.common.model.members import Member, MemberChange, MemberChangeKind, MemberStatus
+from rostra.common.model.servers import is_server
+from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members
+from rostra.errors import RostraError
+
+
+class GossipView:
+    def __init__(self, datacenter: str) -> None:
+        self.servers: dict[str, Member] = {}
+        """By name, in any state."""
+        self.members: set[str] = set()
+        """The names of servers and clients."""
+        self.changed = asyncio.Event()
+        """Set when a server has changed. The reader clears it."""
+        self._datacenter = datacenter
+
+    @property
+    def living(self) -> list[Member]:
+        """The servers that are alive."""
+        return [each for each in self.servers.values() if each.status is MemberStatus.ALIVE]
+
+    @property
+    def failed(self) -> int:
+        """The number of servers that have failed."""
+        return sum(each.status is MemberStatus.FAILED for each in self.servers.values())
+
+    @property
+    def issuers(self) -> list[Issuer]:
+        """The living servers that issue certificates."""
+        return [issuer for each in self.living if (issuer := issuer_of(each))]
+
+    async def follow(self, gossip: GossipClient) -> None:
+        """Runs until cancelled."""
+        while True:
+            try:
+                async for event in gossip.watch_members():
+                    self.see(event)
+            except RostraError:
+                pass  # gossip runs in this process, so it starts or stops
+            await asyncio.sleep(LOOK_S)
+
+    def see(self, event: MemberEvent) -> None:
+        if isinstance(event, Members):
+            self.members = {each.name for each in event.members}
+            self.servers = {each.name: each for each in event.members if is_server(each.tags, self._datacenter)}
+            self.changed.set()
+        elif isinstance(event, MemberChange):
+            member = event.member
+            (self.members.add if member.status is MemberStatus.ALIVE else self.members.discard)(member.name)
+            if event.kind is not MemberChangeKind.REAPED and is_server(member.tags, self._datacenter):
+                self.servers[member.name] = member
+                self.changed.set()
+            elif self.servers.pop(member.name, None) is not None:
+                self.changed.set()

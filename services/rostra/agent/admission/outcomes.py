@@ -1,0 +1,50 @@
+"""Logs and counts how the renewals of a node end."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from datetime import datetime
+from typing import Final
+
+from prometheus_client import Counter
+
+from rostra.agent.tls.certificates import Certificates
+from rostra.errors import RostraError
+
+log = logging.getLogger("rostra.agent")
+
+WARN_AGAIN_S: Final = 600.0
+PATIENCE_S: Final = 10.0
+"""A failure is logged after this time, because servers are unknown at the start and busy during an election."""
+NOT_RENEWED: Final = "the certificates of this node cannot be renewed"
+
+RENEWALS: Final = Counter("rostra_certificate_renewals", "Attempts of this node to renew its certificate", ["outcome"])
+
+
+class Failures:
+    """Logs ``event`` if failures last."""
+
+    def __init__(self, event: str) -> None:
+        self._event = event
+        self._warn_at: float | None = None
+
+    def note(self, error: Exception) -> None:
+        now = asyncio.get_running_loop().time()
+        if self._warn_at is None:
+            self._warn_at = now + PATIENCE_S
+        if now >= self._warn_at:
+            self._warn_at = now + WARN_AGAIN_S
+            log.warning(self._event, extra={"reason": error})
+
+    def end(self) -> None:
+        self._warn_at = None
+
+
+def note_renewal(own: Certificates, date: datetime) -> None:
+    """Counts and logs a new certificate. Raises ``RostraError`` if it is of no use."""
+    lifetime = own.material.lifetimes[0]
+    if lifetime.is_due(date):
+        raise RostraError("the new certificate is due already: the clock of this machine differs from that of the servers")
+    RENEWALS.labels("renewed").inc()
+    log.info("renewed the certificate", extra={"until": f"{lifetime.ends:%Y-%m-%d %H:%M:%S} UTC"})
