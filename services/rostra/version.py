@@ -2,7 +2,7 @@
 
 VERSION = "0.5.0"
 
-COMMAND_LEVEL = 4
+COMMAND_LEVEL = 5
 """The newest level of commands in the replicated log that this version understands (docs/design/catalog.md#versions)."""
 
 CONSUL_VERSION = "1.22.0"

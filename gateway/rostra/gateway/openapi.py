@@ -32,7 +32,7 @@ _FLAGS: Final = frozenset(
     {"stale", "consistent", "leader", "pretty", "cached", "prune", "wan", "replace-existing-checks", "raw", "recurse", "keys", "progress"}
     | {"seal", "revoke-invitation", "deleted", "no-values"}
 )
-_MANY: Final = frozenset({"tag", "node-meta"})
+_MANY: Final = frozenset({"tag", "node-meta", "revive-policy", "revive-role", "revive-auth-method", "revive-binding-rule"})
 DESCRIPTIONS: Final = {
     "revoke-invitation": "Also revoke the invitation that the node came with.",
     "dc": "Datacenter. Default: that of the agent.",
@@ -66,7 +66,11 @@ DESCRIPTIONS: Final = {
     "acquire": "Session ID: lock the key for this session.",
     "seal": "Seal the file, if the cluster seals its backups.",
     "progress": "Answer with lines of JSON while the work goes on. The last line has Restored or Error.",
-    "revive-tokens": "In a cluster that admits its nodes: bring back the ordinary tokens that were deleted after the backup.",
+    "revive-tokens": "In a secure cluster: bring back the ordinary tokens that were deleted after the backup.",
+    "revive-policy": "Bring back the policy with this name or ID as the backup has it; may be repeated.",
+    "revive-role": "Bring back the role with this name or ID as the backup has it; may be repeated.",
+    "revive-auth-method": "Bring back the auth method with this name as the backup has it; may be repeated.",
+    "revive-binding-rule": "Bring back the binding rule with this ID as the backup has it; may be repeated.",
     "format": "Snapshot: consul, or rostra (the default without a User-Agent). Metrics: prometheus. Health: text.",
     "release": "Session ID: give the lock of this session back.",
 }

@@ -15,6 +15,7 @@ from rostra.v1 import common_pb2 as _common_pb2
 from rostra.v1 import keys_pb2 as _keys_pb2
 from rostra.v1 import queries_pb2 as _queries_pb2
 from rostra.v1 import sessions_pb2 as _sessions_pb2
+from rostra.v1 import snapshot_pb2 as _snapshot_pb2
 import builtins as _builtins
 import sys
 import typing as _typing
@@ -280,6 +281,7 @@ class RestorePart(_message.Message):
     LOCK_DELAY_NS_FIELD_NUMBER: _builtins.int
     NEEDS_LEVEL_4_FIELD_NUMBER: _builtins.int
     TERMS_FIELD_NUMBER: _builtins.int
+    ANCESTORS_FIELD_NUMBER: _builtins.int
     restore_id: _builtins.bytes
     """ID of the restore, 16 random bytes."""
     number: _builtins.int
@@ -302,6 +304,10 @@ class RestorePart(_message.Message):
     def terms(self) -> Global___RestoreTerms:
         """Set in a cluster that admits its nodes: the restore then keeps who belongs to it. That of the last part counts. Needs level 4."""
 
+    @_builtins.property
+    def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the clusters that this one continues from now on. Those of the last part count. Needs level 5."""
+
     def __init__(
         self,
         *,
@@ -315,10 +321,11 @@ class RestorePart(_message.Message):
         lock_delay_ns: _builtins.int = ...,
         needs_level_4: _builtins.bool = ...,
         terms: Global___RestoreTerms | None = ...,
+        ancestors: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["terms", b"terms"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["frames", b"frames", "has_coordinates", b"has_coordinates", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "frames", b"frames", "has_coordinates", b"has_coordinates", "keeps_indexes", b"keeps_indexes", "last", b"last", "lock_delay_ns", b"lock_delay_ns", "needs_level_3", b"needs_level_3", "needs_level_4", b"needs_level_4", "number", b"number", "restore_id", b"restore_id", "terms", b"terms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -336,6 +343,7 @@ class RestoreTerms(_message.Message):
     AUTHORITY_FIELD_NUMBER: _builtins.int
     CALLER_FIELD_NUMBER: _builtins.int
     REVIVES_TOKENS_FIELD_NUMBER: _builtins.int
+    REVIVED_FIELD_NUMBER: _builtins.int
     own_cluster: _builtins.str
     """The ID of the cluster that restores."""
     cluster: _builtins.str
@@ -350,6 +358,10 @@ class RestoreTerms(_message.Message):
     def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The ancestors of that cluster."""
 
+    @_builtins.property
+    def revived(self) -> _snapshot_pb2.RevivedRecords:
+        """The records that return as the file has them, by ID in lower case. Needs level 5."""
+
     def __init__(
         self,
         *,
@@ -359,10 +371,11 @@ class RestoreTerms(_message.Message):
         authority: _builtins.str = ...,
         caller: _builtins.str = ...,
         revives_tokens: _builtins.bool = ...,
+        revived: _snapshot_pb2.RevivedRecords | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["revived", b"revived"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "caller", b"caller", "cluster", b"cluster", "own_cluster", b"own_cluster", "revives_tokens", b"revives_tokens"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "authority", b"authority", "caller", b"caller", "cluster", b"cluster", "own_cluster", b"own_cluster", "revived", b"revived", "revives_tokens", b"revives_tokens"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1096,6 +1109,7 @@ class StatePreamble(_message.Message):
     FORGOTTEN_FLOOR_FIELD_NUMBER: _builtins.int
     KEYS_RESTORED_AT_FIELD_NUMBER: _builtins.int
     DATE_LEAD_NS_FIELD_NUMBER: _builtins.int
+    ANCESTORS_FIELD_NUMBER: _builtins.int
     format_version: _builtins.int
     """Format version; 1 today."""
     applied_index: _builtins.int
@@ -1110,6 +1124,10 @@ class StatePreamble(_message.Message):
     """Index of the restore that brought keys with lower indexes of their own; 0: there was none."""
     date_lead_ns: _builtins.int
     """How far the date is ahead of time_ns. It is only shown to people, so it needs no level."""
+    @_builtins.property
+    def ancestors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The clusters that restores have named in RestorePart.ancestors, the latest last."""
+
     def __init__(
         self,
         *,
@@ -1120,10 +1138,11 @@ class StatePreamble(_message.Message):
         forgotten_floor: _builtins.int = ...,
         keys_restored_at: _builtins.int = ...,
         date_lead_ns: _builtins.int = ...,
+        ancestors: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "time_ns", b"time_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ancestors", b"ancestors", "applied_index", b"applied_index", "applied_term", b"applied_term", "date_lead_ns", b"date_lead_ns", "forgotten_floor", b"forgotten_floor", "format_version", b"format_version", "keys_restored_at", b"keys_restored_at", "time_ns", b"time_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

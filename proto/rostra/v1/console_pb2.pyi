@@ -1112,6 +1112,7 @@ class ListChangesResponse(_message.Message):
     PER_STEP_FIELD_NUMBER: _builtins.int
     HIDES_KEYS_FIELD_NUMBER: _builtins.int
     HIDES_AUTHORS_FIELD_NUMBER: _builtins.int
+    RESTORE_FIELD_NUMBER: _builtins.int
     now_ms: _builtins.int
     """The time of the answering server, in milliseconds since 1970."""
     reaches_ms: _builtins.int
@@ -1134,6 +1135,12 @@ class ListChangesResponse(_message.Message):
     def per_step(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Number of changes in each of 60 equal steps from since_ms (or reaches_ms) to until_ms (or now_ms). Empty with before_index."""
 
+    @_builtins.property
+    def restore(self) -> Global___Change:
+        """The restore of a backup with which the changes begin, whatever the request's times and filters; absent: none. It has only an index, a
+        time and an author.
+        """
+
     def __init__(
         self,
         *,
@@ -1145,10 +1152,11 @@ class ListChangesResponse(_message.Message):
         per_step: _abc.Iterable[_builtins.int] | None = ...,
         hides_keys: _builtins.bool = ...,
         hides_authors: _builtins.bool = ...,
+        restore: Global___Change | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "restore", b"restore"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_authors", b"hides_authors", "hides_keys", b"hides_keys", "meta", b"meta", "next", b"next", "now_ms", b"now_ms", "per_step", b"per_step", "reaches_ms", b"reaches_ms", "rows", b"rows"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides_authors", b"hides_authors", "hides_keys", b"hides_keys", "meta", b"meta", "next", b"next", "now_ms", b"now_ms", "per_step", b"per_step", "reaches_ms", b"reaches_ms", "restore", b"restore", "rows", b"rows"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -15,7 +15,7 @@ _sym_db = _symbol_database.Default()
 from rostra.v1 import common_pb2 as rostra_dot_v1_dot_common__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18rostra/v1/snapshot.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\"\x99\x01\n\x13SaveSnapshotRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x19\n\x11in_consuls_format\x18\x03 \x01(\x08\x12\x10\n\x08may_seal\x18\x04 \x01(\x08\"h\n\x14SaveSnapshotResponse\x12\x35\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x1e.rostra.v1.SnapshotDescriptionH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\t\n\x07\x63ontent\"f\n\x13SnapshotDescription\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x14\n\x0cknown_leader\x18\x02 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12\x11\n\tis_sealed\x18\x04 \x01(\x08\"\x8f\x01\n\x16RestoreSnapshotRequest\x12*\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeaderH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0ewants_progress\x18\x03 \x01(\x08\x12\x16\n\x0erevives_tokens\x18\x04 \x01(\x08\x42\t\n\x07\x63ontent\"\xb5\x01\n\x17RestoreSnapshotResponse\x12.\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x0b\x32\x1a.rostra.v1.RestoreAcceptedH\x00\x12/\n\x08restored\x18\x02 \x01(\x0b\x32\x1b.rostra.v1.SnapshotRestoredH\x00\x12.\n\x08progress\x18\x03 \x01(\x0b\x32\x1a.rostra.v1.RestoreProgressH\x00\x42\t\n\x07\x63ontent\"\x11\n\x0fRestoreAccepted\"\xba\x01\n\x10SnapshotRestored\x12\r\n\x05index\x18\x01 \x01(\x04\x12+\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x19.rostra.v1.RestoreFinding\x12\x10\n\x08unlisted\x18\x03 \x01(\x04\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12-\n\x06tokens\x18\x05 \x03(\x0b\x32\x1d.rostra.v1.RestoreTokenChange\x12\x17\n\x0funlisted_tokens\x18\x06 \x01(\x04\"e\n\x12RestoreTokenChange\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0e\n\x06\x63hange\x18\x03 \x01(\t\x12\x15\n\ris_management\x18\x04 \x01(\x08\":\n\x0fRestoreProgress\x12\x12\n\ndone_bytes\x18\x01 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\"c\n\x0eRestoreFinding\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x0f\n\x07is_kept\x18\x04 \x01(\x08\x12\x13\n\x0bis_internal\x18\x05 \x01(\x08\x32\xc2\x01\n\x0fSnapshotService\x12Q\n\x0cSaveSnapshot\x12\x1e.rostra.v1.SaveSnapshotRequest\x1a\x1f.rostra.v1.SaveSnapshotResponse0\x01\x12\\\n\x0fRestoreSnapshot\x12!.rostra.v1.RestoreSnapshotRequest\x1a\".rostra.v1.RestoreSnapshotResponse(\x01\x30\x01\x42\x30\n\trostra.v1B\rSnapshotProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x18rostra/v1/snapshot.proto\x12\trostra.v1\x1a\x16rostra/v1/common.proto\"\x99\x01\n\x13SaveSnapshotRequest\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeader\x12+\n\x0b\x63onsistency\x18\x02 \x01(\x0e\x32\x16.rostra.v1.Consistency\x12\x19\n\x11in_consuls_format\x18\x03 \x01(\x08\x12\x10\n\x08may_seal\x18\x04 \x01(\x08\"h\n\x14SaveSnapshotResponse\x12\x35\n\x0b\x64\x65scription\x18\x01 \x01(\x0b\x32\x1e.rostra.v1.SnapshotDescriptionH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x42\t\n\x07\x63ontent\"f\n\x13SnapshotDescription\x12\r\n\x05index\x18\x01 \x01(\x04\x12\x14\n\x0cknown_leader\x18\x02 \x01(\x08\x12\x17\n\x0flast_contact_ms\x18\x03 \x01(\x04\x12\x11\n\tis_sealed\x18\x04 \x01(\x08\"\xbb\x01\n\x16RestoreSnapshotRequest\x12*\n\x06header\x18\x01 \x01(\x0b\x32\x18.rostra.v1.RequestHeaderH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0ewants_progress\x18\x03 \x01(\x08\x12\x16\n\x0erevives_tokens\x18\x04 \x01(\x08\x12*\n\x07revived\x18\x05 \x01(\x0b\x32\x19.rostra.v1.RevivedRecordsB\t\n\x07\x63ontent\"^\n\x0eRevivedRecords\x12\x10\n\x08policies\x18\x01 \x03(\t\x12\r\n\x05roles\x18\x02 \x03(\t\x12\x14\n\x0c\x61uth_methods\x18\x03 \x03(\t\x12\x15\n\rbinding_rules\x18\x04 \x03(\t\"\xb5\x01\n\x17RestoreSnapshotResponse\x12.\n\x08\x61\x63\x63\x65pted\x18\x01 \x01(\x0b\x32\x1a.rostra.v1.RestoreAcceptedH\x00\x12/\n\x08restored\x18\x02 \x01(\x0b\x32\x1b.rostra.v1.SnapshotRestoredH\x00\x12.\n\x08progress\x18\x03 \x01(\x0b\x32\x1a.rostra.v1.RestoreProgressH\x00\x42\t\n\x07\x63ontent\"(\n\x0fRestoreAccepted\x12\x15\n\rknows_revived\x18\x01 \x01(\x08\"\xcb\x01\n\x10SnapshotRestored\x12\r\n\x05index\x18\x01 \x01(\x04\x12+\n\x08\x66indings\x18\x02 \x03(\x0b\x32\x19.rostra.v1.RestoreFinding\x12\x10\n\x08unlisted\x18\x03 \x01(\x04\x12\x10\n\x08warnings\x18\x04 \x03(\t\x12-\n\x06tokens\x18\x05 \x03(\x0b\x32\x1d.rostra.v1.RestoreTokenChange\x12\x17\n\x0funlisted_tokens\x18\x06 \x01(\x04\x12\x0f\n\x07revived\x18\x07 \x03(\t\"e\n\x12RestoreTokenChange\x12\x13\n\x0b\x61\x63\x63\x65ssor_id\x18\x01 \x01(\t\x12\x13\n\x0b\x64\x65scription\x18\x02 \x01(\t\x12\x0e\n\x06\x63hange\x18\x03 \x01(\t\x12\x15\n\ris_management\x18\x04 \x01(\x08\":\n\x0fRestoreProgress\x12\x12\n\ndone_bytes\x18\x01 \x01(\x04\x12\x13\n\x0btotal_bytes\x18\x02 \x01(\x04\"c\n\x0eRestoreFinding\x12\x0c\n\x04kind\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0f\n\x07problem\x18\x03 \x01(\t\x12\x0f\n\x07is_kept\x18\x04 \x01(\x08\x12\x13\n\x0bis_internal\x18\x05 \x01(\x08\x32\xc2\x01\n\x0fSnapshotService\x12Q\n\x0cSaveSnapshot\x12\x1e.rostra.v1.SaveSnapshotRequest\x1a\x1f.rostra.v1.SaveSnapshotResponse0\x01\x12\\\n\x0fRestoreSnapshot\x12!.rostra.v1.RestoreSnapshotRequest\x1a\".rostra.v1.RestoreSnapshotResponse(\x01\x30\x01\x42\x30\n\trostra.v1B\rSnapshotProtoP\x01Z\x12rostra/v1;rostrav1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -30,19 +30,21 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_SNAPSHOTDESCRIPTION']._serialized_start=325
   _globals['_SNAPSHOTDESCRIPTION']._serialized_end=427
   _globals['_RESTORESNAPSHOTREQUEST']._serialized_start=430
-  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=573
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=576
-  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=757
-  _globals['_RESTOREACCEPTED']._serialized_start=759
-  _globals['_RESTOREACCEPTED']._serialized_end=776
-  _globals['_SNAPSHOTRESTORED']._serialized_start=779
-  _globals['_SNAPSHOTRESTORED']._serialized_end=965
-  _globals['_RESTORETOKENCHANGE']._serialized_start=967
-  _globals['_RESTORETOKENCHANGE']._serialized_end=1068
-  _globals['_RESTOREPROGRESS']._serialized_start=1070
-  _globals['_RESTOREPROGRESS']._serialized_end=1128
-  _globals['_RESTOREFINDING']._serialized_start=1130
-  _globals['_RESTOREFINDING']._serialized_end=1229
-  _globals['_SNAPSHOTSERVICE']._serialized_start=1232
-  _globals['_SNAPSHOTSERVICE']._serialized_end=1426
+  _globals['_RESTORESNAPSHOTREQUEST']._serialized_end=617
+  _globals['_REVIVEDRECORDS']._serialized_start=619
+  _globals['_REVIVEDRECORDS']._serialized_end=713
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_start=716
+  _globals['_RESTORESNAPSHOTRESPONSE']._serialized_end=897
+  _globals['_RESTOREACCEPTED']._serialized_start=899
+  _globals['_RESTOREACCEPTED']._serialized_end=939
+  _globals['_SNAPSHOTRESTORED']._serialized_start=942
+  _globals['_SNAPSHOTRESTORED']._serialized_end=1145
+  _globals['_RESTORETOKENCHANGE']._serialized_start=1147
+  _globals['_RESTORETOKENCHANGE']._serialized_end=1248
+  _globals['_RESTOREPROGRESS']._serialized_start=1250
+  _globals['_RESTOREPROGRESS']._serialized_end=1308
+  _globals['_RESTOREFINDING']._serialized_start=1310
+  _globals['_RESTOREFINDING']._serialized_end=1409
+  _globals['_SNAPSHOTSERVICE']._serialized_start=1412
+  _globals['_SNAPSHOTSERVICE']._serialized_end=1606
 # @@protoc_insertion_point(module_scope)

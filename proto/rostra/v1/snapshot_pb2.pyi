@@ -131,6 +131,7 @@ class RestoreSnapshotRequest(_message.Message):
     DATA_FIELD_NUMBER: _builtins.int
     WANTS_PROGRESS_FIELD_NUMBER: _builtins.int
     REVIVES_TOKENS_FIELD_NUMBER: _builtins.int
+    REVIVED_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     """A piece of the file."""
     wants_progress: _builtins.bool
@@ -141,6 +142,10 @@ class RestoreSnapshotRequest(_message.Message):
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter."""
 
+    @_builtins.property
+    def revived(self) -> Global___RevivedRecords:
+        """With the header: records that return as the file has them. A name that the file lacks gives INVALID_ARGUMENT, and nothing is changed."""
+
     def __init__(
         self,
         *,
@@ -148,16 +153,59 @@ class RestoreSnapshotRequest(_message.Message):
         data: _builtins.bytes = ...,
         wants_progress: _builtins.bool = ...,
         revives_tokens: _builtins.bool = ...,
+        revived: Global___RevivedRecords | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header", "revived", b"revived"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header", "revives_tokens", b"revives_tokens", "wants_progress", b"wants_progress"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["content", b"content", "data", b"data", "header", b"header", "revived", b"revived", "revives_tokens", b"revives_tokens", "wants_progress", b"wants_progress"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["header", "data"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_content) -> _WhichOneofReturnType_content | None: ...
 
 Global___RestoreSnapshotRequest: _TypeAlias = RestoreSnapshotRequest  # noqa: Y015
+
+@_typing.final
+class RevivedRecords(_message.Message):
+    """RevivedRecords names records of access control in a backup. A secure cluster otherwise keeps them as they are now, or deleted."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    POLICIES_FIELD_NUMBER: _builtins.int
+    ROLES_FIELD_NUMBER: _builtins.int
+    AUTH_METHODS_FIELD_NUMBER: _builtins.int
+    BINDING_RULES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names or IDs of policies."""
+
+    @_builtins.property
+    def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names or IDs of roles."""
+
+    @_builtins.property
+    def auth_methods(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Names of auth methods."""
+
+    @_builtins.property
+    def binding_rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """IDs of binding rules."""
+
+    def __init__(
+        self,
+        *,
+        policies: _abc.Iterable[_builtins.str] | None = ...,
+        roles: _abc.Iterable[_builtins.str] | None = ...,
+        auth_methods: _abc.Iterable[_builtins.str] | None = ...,
+        binding_rules: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["auth_methods", b"auth_methods", "binding_rules", b"binding_rules", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RevivedRecords: _TypeAlias = RevivedRecords  # noqa: Y015
 
 @_typing.final
 class RestoreSnapshotResponse(_message.Message):
@@ -203,12 +251,17 @@ class RestoreAccepted(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    KNOWS_REVIVED_FIELD_NUMBER: _builtins.int
+    knows_revived: _builtins.bool
+    """Whether the server has understood "revived". One before version 0.5 has not."""
     def __init__(
         self,
+        *,
+        knows_revived: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["knows_revived", b"knows_revived"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -226,6 +279,7 @@ class SnapshotRestored(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     TOKENS_FIELD_NUMBER: _builtins.int
     UNLISTED_TOKENS_FIELD_NUMBER: _builtins.int
+    REVIVED_FIELD_NUMBER: _builtins.int
     index: _builtins.int
     """Log index at which the restored state replaced the previous one."""
     unlisted: _builtins.int
@@ -244,6 +298,10 @@ class SnapshotRestored(_message.Message):
     def tokens(self) -> _containers.RepeatedCompositeFieldContainer[Global___RestoreTokenChange]:
         """In a cluster that admits its nodes, the first 1,000 tokens that came, went or are not as in the file."""
 
+    @_builtins.property
+    def revived(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The records of the request's "revived", each as its kind and its name."""
+
     def __init__(
         self,
         *,
@@ -253,10 +311,11 @@ class SnapshotRestored(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         tokens: _abc.Iterable[Global___RestoreTokenChange] | None = ...,
         unlisted_tokens: _builtins.int = ...,
+        revived: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index", b"index", "tokens", b"tokens", "unlisted", b"unlisted", "unlisted_tokens", b"unlisted_tokens", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "index", b"index", "revived", b"revived", "tokens", b"tokens", "unlisted", b"unlisted", "unlisted_tokens", b"unlisted_tokens", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -40,7 +40,9 @@ def test_a_restore_keeps_a_newer_client_and_revives_nothing(tmp_path: Path) -> N
         first = server.api.get("/v1/acl/token/self").json()
         invitation = server.invite(Uses=1)
         assert server.api.put("/v1/kv/kept", "value").is_success
+        policy = server.api.put("/v1/acl/policy", {"Name": "config", "Rules": 'operator = "read"'}).json()
         server.cli("snapshot", "save", file)
+        assert server.api.put(f"/v1/acl/policy/{policy['ID']}", {"Name": "config", "Rules": ""}).is_success
 
         client = site.machine("newer").start(f"-invite={invitation}").serves()
         site.token = server.api.put("/v1/acl/token", {"Policies": [{"ID": MANAGEMENT_POLICY}]}).json()["SecretID"]
@@ -57,6 +59,13 @@ def test_a_restore_keeps_a_newer_client_and_revives_nothing(tmp_path: Path) -> N
         assert not is_valid(server, leaked["SecretID"])
         eventually(lambda: server.dns.addresses("web.service.consul") == [client.host], SOON_S, "the service of the newer client is back")
         client.serves()
+
+        assert "add -revive-policy config" in done.stderr
+        assert 'has no "confg"' in client.run("snapshot", "restore", "-revive-policy=confg", file).stderr
+        assert client.cli("snapshot", "restore", "-revive-policy=config", file) == "Revived policy config\nRestored snapshot\n"
+        assert server.api.get(f"/v1/acl/policy/{policy['ID']}").json()["Rules"] == policy["Rules"]
+        assert not is_valid(server, leaked["SecretID"])
+        assert "catalog: restored from a backup  [by token " in client.cli("changes", "-kind=key")
 
         assert "(leaked) comes" in client.run("snapshot", "restore", "-revive-tokens", file).stderr
         assert (is_valid(server, leaked["SecretID"]), is_valid(server, first["SecretID"])) == (True, False)

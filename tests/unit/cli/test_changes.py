@@ -45,6 +45,13 @@ def test_the_newest_is_last_and_all_parts_are_read(rostra: Rostra, agent: FakeAg
     assert outcome.err == ""
 
 
+@pytest.mark.parametrize(("age_ms", "is_shown"), [(1000, True), (2 * HOUR, False)])
+def test_a_restore_in_that_time_has_the_first_line(rostra: Rostra, agent: FakeAgent, age_ms: int, is_shown: bool) -> None:
+    agent.answers[PATH] = part(change(9)) | {"restore": {"index": 5, "time_ms": NOW - age_ms}}
+    assert rostra("changes").out.splitlines()[0].endswith("catalog: restored from a backup") == is_shown
+    assert len(json.loads(rostra("changes", "-format=json").out)) == 1
+
+
 @pytest.mark.parametrize(
     ("fields", "first"),
     [

@@ -13,6 +13,7 @@ import pytest
 from rostra.common.backup.archive import ArchiveWriter, Meta, Summary
 from rostra.common.backup.frames import encode_frame, to_frame
 from rostra.common.backup.seal import new_key, seal
+from rostra.common.model.access import AuthMethod, BindingRule, Policy
 from rostra.common.model.catalog import Node
 
 from ..common.backup.consul_files import NODE, consuls_file, key
@@ -164,3 +165,28 @@ def test_inspect_refuses_what_is_none(rostra: Rostra, file: Path, tmp_path: Path
 def test_a_file_must_be_named(rostra: Rostra, command: str) -> None:
     outcome = rostra("snapshot", command)
     assert (outcome.code, outcome.err) == (1, "Missing FILE argument\n")
+
+
+def test_restore_passes_the_names_on_and_fails_if_an_older_agent_ignores_them(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
+    command = ("snapshot", "restore", "-revive-policy=a", "-revive-policy=b", "-revive-binding-rule=c", str(file))
+    agent.answers["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3, "Revived": ["policy a"]}}\n'
+    assert rostra(*command).out == "Revived policy a\nRestored snapshot\n"
+    assert agent.requests[0].query == {"progress": [""], "revive-policy": ["a", "b"], "revive-binding-rule": ["c"]}
+    agent.answers["PUT /v1/snapshot"] = b'{"Restored": {"Index": 3}}\n'
+    outcome = rostra(*command)
+    assert (outcome.code, "the agent has ignored -revive-" in outcome.err) == (1, True)
+
+
+def test_inspect_prints_the_rules_and_no_secret(rostra: Rostra, file: Path) -> None:
+    records = (
+        Policy("p", "config", rules='operator = "read"\nacl = "read"\n'),
+        AuthMethod("sso", "oidc", config='{"OIDCClientSecret": "s3cret"}'),
+        BindingRule("b", "sso", "role", "staff"),
+    )
+    state = [encode_frame(to_frame(each)) for each in records]
+    file.write_bytes(b"".join(ArchiveWriter(META).own_file(state, lambda size: Summary(size=size, records={}))))
+    shown = rostra("snapshot", "inspect", "-rules", str(file)).out
+    assert '\nPolicy config\n  ID: p\n  Rules:\n    operator = "read"\n    acl = "read"\n' in shown
+    assert "\nBinding rule b\n  AuthMethod: sso\n  BindType: role\n  BindName: staff\n" in shown
+    found = rostra("snapshot", "inspect", "-rules", "-format=json", str(file)).out
+    assert ([each["Name"] for each in json.loads(found)["Rules"]], "s3cret" in shown + found) == (["config", "sso", "b"], False)

@@ -18,7 +18,7 @@ from rostra.catalog.store.topic_types import normalized, topic_entries
 from rostra.common.backup.records import Restored, RestoreProgress
 from rostra.common.filters.events import check_event
 from rostra.common.model.autopilot import AutopilotChange, AutopilotConfiguration, AutopilotServer, AutopilotState
-from rostra.common.model.catalog import Check, CoordinateUpdate, HealthStatus, Node, Registration, Service
+from rostra.common.model.catalog import Check, CoordinateUpdate, HealthStatus, Node, Registration, Revived, Service
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import check_command
 from rostra.common.model.consistency import Consistency, Contact
@@ -511,7 +511,7 @@ class SmallSnapshots:
     def __init__(self) -> None:
         self.file = b"the file"
         self.restored = b""
-        self.revives_tokens = False
+        self.revives_tokens, self.revived = False, None
         self.result: Restored | RostraError = Restored(8)
         self.in_consuls_format = False
         self.consistency = Consistency.DEFAULT
@@ -532,9 +532,9 @@ class SmallSnapshots:
                 raise self.error
 
     async def restore(
-        self, chunks: AsyncIterator[bytes], datacenter: str = "", *, revives_tokens: bool
+        self, chunks: AsyncIterator[bytes], datacenter: str = "", *, revives_tokens: bool, revived: Revived | None
     ) -> AsyncIterator[RestoreProgress | Restored]:
-        self.revives_tokens = revives_tokens
+        self.revives_tokens, self.revived = revives_tokens, revived
         if datacenter:
             raise NoPath
         held = bytearray()

@@ -51,6 +51,7 @@ class Backup:
     ) -> None:
         self.index = state.applied_index
         moment = datetime.fromtimestamp(state.date_ns / 1e9, UTC)
+        secrets = state.store.access.heritage
         self._meta = Meta(
             id=f"{state.applied_term}-{state.applied_index}-{state.date_ns // 10**6}",
             cluster=cluster_id,
@@ -60,6 +61,7 @@ class Backup:
             time=moment.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
             software=f"rostra {VERSION}",
             heritage=heritage or UNSET,
+            ancestors=(*state.ancestors, *(secrets.ancestors if secrets else ())) or UNSET,
         )
         self._records = RecordCapture(state.store)
         self._to_measure = RecordCapture(state.store) if in_consuls_format else None

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from rostra.catalog.core.restore_trust import Origin, is_admission, is_management, origin_of
 from rostra.catalog.store.access_tables import AccessTables, access_key, kind_of
 from rostra.common.backup.reader import MAX_LISTED
-from rostra.common.backup.records import Finding, TokenChange, finding, shown
+from rostra.common.backup.records import REVIVABLE, Finding, TokenChange, finding, shown
 from rostra.common.model.access import RESERVED, AccessRecord, Policy, Role, Token
 from rostra.common.model.admission import Heritage
 from rostra.common.model.catalog import RestoreTerms
@@ -72,7 +72,7 @@ class TrustReport:
 
     def _compare_grant(self, saved: AccessRecord, now: AccessRecord | None) -> None:
         if now is None:
-            self.findings.append(finding(saved, "it was deleted after the backup, and stays deleted without -revive-tokens"))
+            self.findings.append(_with_flag(finding(saved, "it was deleted after the backup, and stays deleted"), saved))
         elif replace(now, create_index=saved.create_index, modify_index=saved.modify_index) == saved or access_key(saved).startswith(
             RESERVED
         ):
@@ -80,7 +80,7 @@ class TrustReport:
         elif isinstance(now, Policy | Role) and now.name.endswith(access_key(now)):
             self.findings.append(finding(saved, f"its name is in use, so it is now {now.name}", is_kept=True))
         else:
-            self.findings.append(finding(saved, "it differs from the file, and stays as it is now"))
+            self.findings.append(_with_flag(finding(saved, "it differs from the file, and stays as it is now"), saved))
 
     def _note(self, token: Token, change: str, *, manages: bool) -> None:
         rank = 0 if manages else 2 if is_admission(token) else 1
@@ -112,6 +112,10 @@ class TrustReport:
                 )
             if any(each.change == COMES for each in self._ranks[0]):
                 warn("The management tokens of the file are valid here now. Delete those that you do not need")
+
+
+def _with_flag(skipped: Finding, record: AccessRecord) -> Finding:
+    return replace(skipped, problem=f"{skipped.problem}. To bring it back, add -{REVIVABLE[type(record)].flag} {skipped.name}")
 
 
 def _has(access: AccessTables, token: Token) -> bool:

@@ -13,7 +13,7 @@ import os
 import secrets
 import tempfile
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO, Final, NamedTuple
 
@@ -22,16 +22,20 @@ from msgspec.structs import replace
 from rostra.catalog.backup.backup import PartMaker, packed
 from rostra.catalog.backup.memory import require_memory
 from rostra.catalog.backup.restore_report import OWN_CLUSTER, TrustReport
+from rostra.catalog.backup.revival import by_id, named_records, require_auth_methods
+from rostra.catalog.core.restore import MAX_ANCESTORS
+from rostra.catalog.core.restore_trust import Origin, origin_of
 from rostra.catalog.core.state import CatalogState
 from rostra.catalog.metrics import STATE_MACHINE
 from rostra.catalog.serving.parts import CatalogParts
+from rostra.catalog.store.access_tables import member_name
 from rostra.common.backup.archive import Meta
 from rostra.common.backup.frames import LENGTH
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.records import Restored, RestoreProgress, advised_first_index, finding
-from rostra.common.model.access import Policy
+from rostra.common.backup.records import Restored, RestoreProgress, advised_first_index, finding, identify
+from rostra.common.model.access import AccessRecord, Policy, Token
 from rostra.common.model.admission import Heritage
-from rostra.common.model.catalog import RestorePart, RestoreTerms
+from rostra.common.model.catalog import RestorePart, RestoreTerms, Revived
 from rostra.common.model.topics import ACCESS_TOPIC
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.time_slices import TimeSlice, in_slices
@@ -42,6 +46,7 @@ log = logging.getLogger("rostra.catalog")
 MAX_FILE_BYTES: Final = 1 << 30
 """Largest file. A catalog of a million instances takes a tenth of it."""
 RESTORE_ID_BYTES: Final = 16
+MAX_CLUSTER_ID: Final = 64
 CHUNK_BYTES: Final = 64 * 1024
 IN_THREAD_BYTES: Final = 128 * 1024
 """A larger part takes too long to compress and to write for the event loop."""
@@ -81,18 +86,27 @@ async def restore(
     state: Callable[[], CatalogState],
     propose: Callable[[RestorePart], Awaitable[int]],
     admitting: Admitting | None = None,
+    *,
+    own_cluster: str = "",
+    names: Revived | None = None,
 ) -> AsyncGenerator[RestoreProgress | Restored]:
     """Restores a whole file. Yields its progress once the file is checked, and the result at the end. ``propose`` returns the log index at
-    which a part was applied. Raises ``BadSnapshot``, or any error that a write may raise."""
+    which a part was applied. ``names`` are the records that the caller wants back. Raises ``BadRequest``, or any error of a write."""
     reader = SnapshotReader()
     maker = PartMaker(reader, secrets.token_bytes(RESTORE_ID_BYTES))
     with _Spool() as spool:
         await _read(chunks, reader, maker, spool)
         await asyncio.to_thread(require_memory, reader.summary)
+        revived = named_records(names, maker.access) if names else []
+        terms = admitting and replace(_terms(admitting, reader.meta), revived=by_id(revived))
+        origin = terms and admitting and origin_of(terms, state().store.access.heritage or admitting.heritage)
+        if origin is Origin.THIS and terms and terms.revived and not terms.revives_tokens:
+            require_auth_methods(revived, terms.revived, state().store.access)
+        ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})
         first, started, told = maker.first_part(state().applied_index), time.perf_counter(), 0.0
-        is_guarded = admitting is not None and await _begin_guarded(propose, first, state)
+        is_guarded = terms is not None and await _begin_guarded(propose, first, terms, state)
         number, done = int(is_guarded), 0
         for frames in spool.parts():
             if time.perf_counter() >= told + PROGRESS_EVERY_S:
@@ -100,31 +114,54 @@ async def restore(
                 told = time.perf_counter()
             done += LENGTH.size + len(frames)
             before = state().store.access
-            index = await _propose(propose, replace(first, number=number, frames=frames, last=done == spool.size and not is_guarded))
+            part = replace(first, number=number, frames=frames)
+            index = await (_finish(propose, part, ancestors) if done == spool.size and not is_guarded else _propose(propose, part))
             number += 1
     if admitting is not None and is_guarded:
         await admitting.has_secrets()
-        before, terms = state().store.access, _terms(admitting, reader.meta)
-        index = await _propose(propose, replace(first, number=number, frames=packed(b""), last=True, terms=terms))
+        before = state().store.access
+        index = await _finish(propose, replace(first, number=number, frames=packed(b""), terms=terms), ancestors)
     took_s = time.perf_counter() - started
     STATE_MACHINE.observe("raft.restoreUserSnapshot", took_s)
     log.info("backup restored", extra={"snapshot": source, "index": index, "seconds": round(took_s, 3)})
     trust = None
-    if admitting is not None:
-        trust = TrustReport(_terms(admitting, reader.meta), before.heritage or admitting.heritage, is_guarded=is_guarded)
+    if admitting is not None and terms is not None:
+        trust = TrustReport(terms, before.heritage or admitting.heritage, is_guarded=is_guarded)
         await trust.compare(maker.access, before, state().store.access)
-    yield await _report(index, reader, maker, first, state(), trust)
+    restored = await _report(index, reader, maker, first, state(), trust)
+    yield replace(restored, revived=tuple(" ".join(identify(each)) for each in revived))
 
 
-async def _begin_guarded(propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, state: Callable[[], CatalogState]) -> bool:
-    """Proposes an empty first part of level 4. Returns False if an older server prevents that. With the secrets, the log has that level."""
+async def _begin_guarded(
+    propose: Callable[[RestorePart], Awaitable[int]], first: RestorePart, terms: RestoreTerms, state: Callable[[], CatalogState]
+) -> bool:
+    """Proposes an empty first part with the level of ``terms``. Returns False if a server before version 0.4 prevents that, which is only
+    possible while the log has no secrets."""
     try:
-        await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True))
+        await _propose(propose, replace(first, frames=packed(b""), needs_level_4=True, terms=terms))
     except Unsupported:
-        if state().store.access.heritage is not None:
+        if state().store.access.heritage is not None or terms.revived:
             raise
         return False
     return True
+
+
+async def _finish(propose: Callable[[RestorePart], Awaitable[int]], part: RestorePart, ancestors: tuple[str, ...]) -> int:
+    """Proposes the last part. An older server does not prevent the restore: later backups then do not name the ancestors."""
+    if ancestors:
+        with suppress(Unsupported):
+            return await _propose(propose, replace(part, last=True, ancestors=ancestors))
+    return await _propose(propose, replace(part, last=True))
+
+
+def _new_ancestors(meta: Meta, saved: Sequence[AccessRecord], origin: Origin | None, *, known: Sequence[str]) -> tuple[str, ...]:
+    """The clusters that this one begins to continue. A cluster that cannot take over the members of the file does not continue it, so
+    that its backups do not hide the only ones that bring them back."""
+    if origin is Origin.LOST and isinstance(meta.heritage, Heritage):
+        known = (*known, *meta.heritage.ancestors, meta.cluster)  # the secrets get these, also with servers of version 0.4
+    elif origin is Origin.THIS or any(isinstance(each, Token) and member_name(each) for each in saved):
+        return ()
+    return tuple(each for each in meta.lineage[-MAX_ANCESTORS:] if each not in known and len(each) <= MAX_CLUSTER_ID)
 
 
 def _terms(admitting: Admitting, meta: Meta) -> RestoreTerms:

@@ -20,6 +20,8 @@ from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.common.access.levels import Level, Resource
 from rostra.common.backup.records import Restored
+from rostra.common.model.authors import client_author
+from rostra.common.model.commands import revived_in
 from rostra.common.model.proto import consistency_from_proto
 from rostra.errors import BadRequest, Busy
 from rostra.v1 import snapshot_pb2, snapshot_pb2_grpc
@@ -89,14 +91,17 @@ class SnapshotServicer(Servicer, snapshot_pb2_grpc.SnapshotServiceServicer):
             caller = await self._reads.caller(first.header)
             caller.require(Resource.ACL, Level.WRITE)
             self._check_free()
-            yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted())
+            yield snapshot_pb2.RestoreSnapshotResponse(accepted=snapshot_pb2.RestoreAccepted(knows_revived=True))
             from rostra.catalog.backup.restore_upload import admitting_of, restore  # only a restore pays for it
 
             self._check_free()
             admitting = admitting_of(self._parts, caller.accessor_id, revives_tokens=first.revives_tokens)
+            propose = partial(self._propose, author=client_author(caller.accessor_id))
+            cluster, names = self._driver.cluster_id, revived_in(first)
+            steps = restore(_data(request_iterator), lambda: self._state, propose, admitting, own_cluster=cluster, names=names)
             self._is_restoring = True
             try:
-                async with aclosing(restore(_data(request_iterator), lambda: self._state, self._propose, admitting)) as steps:
+                async with aclosing(steps):
                     async for step in steps:
                         if isinstance(step, Restored):
                             recording.outcome, restored = CommandOutcome(step.index), step

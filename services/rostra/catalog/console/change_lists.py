@@ -13,7 +13,7 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Final, TypeAlias
 
-from rostra.catalog.store.changes import Changes, KeyEffect
+from rostra.catalog.store.changes import Changes, KeyEffect, Restore
 from rostra.catalog.store.effects import Effect
 from rostra.catalog.store.visibility import CATALOG, KEYS, lists_key, sees_node, sees_service, visible_set
 from rostra.common.access.caller import Caller
@@ -93,6 +93,7 @@ class ChangeList:
         self._from_ms, self._until_ms = request.since_ms or self._reaches_ms, request.until_ms or now_ms + 1
         self._effects = _between(changes.effects if with_effects else (), request.since_ms, request.until_ms)
         self._keys = _between(changes.keys if with_keys else (), request.since_ms, request.until_ms)
+        self._restore = changes.restore
         self._per_step: list[int] = []
         self._next = 0
 
@@ -123,6 +124,7 @@ class ChangeList:
             next=self._next,
             per_step=self._per_step,
             hides_authors=self._hides_authors,
+            restore=self._restore and self._restore_row(self._restore),
         )
 
     def _count(self, ring: Sequence[AnyEffect], matches_all: bool) -> Iterator[None]:
@@ -180,6 +182,9 @@ class ChangeList:
             removed=not effect.after,
             by=self._by(effect.author),
         )
+
+    def _restore_row(self, restore: Restore) -> Change:
+        return Change(index=restore.index, time_ms=restore.time_ns // MILLISECOND_NS, count=1, by=self._by(restore.author))
 
     def _by(self, author: Author) -> console_pb2.ChangeAuthor | None:
         if self._hides_authors:

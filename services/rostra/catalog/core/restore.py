@@ -42,6 +42,8 @@ from rostra.errors import Conflict
 
 PATIENCE_NS: Final = 60 * 10**9
 """A restore ends without effect if the next part does not arrive within this time."""
+MAX_ANCESTORS: Final = 256
+"""A cluster forgets the earliest of the clusters that it continues."""
 NOT_SEEN: Final = "Restored from a backup: gossip has not seen this node yet"
 
 _FRAMES_AT_ONCE: Final = 1 << 20

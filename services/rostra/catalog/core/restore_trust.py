@@ -7,8 +7,9 @@ stores and that part. So it sees every admission and removal up to that entry, a
 
 from __future__ import annotations
 
+import copy
 import enum
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any, Final, TypeVar
 
 from msgspec.structs import replace
@@ -18,9 +19,10 @@ from rostra.catalog.core.registrations import deregister
 from rostra.catalog.store.access_tables import ONLY, AccessTable, AccessTables, member_name
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store, fold
+from rostra.catalog.store.undo import Journal
 from rostra.common.model.access import ANONYMOUS_TOKEN, MANAGEMENT_POLICY, RESERVED, Policy, Role, Token, digest
 from rostra.common.model.admission import Heritage
-from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms
+from rostra.common.model.catalog import SERF_HEALTH, Check, Deregistration, Node, RestoreTerms, Revived
 from rostra.errors import Conflict
 
 Linking = TypeVar("Linking", Token, Role)
@@ -71,9 +73,13 @@ def keep_trust(store: Store, present: Store, moment: Moment, terms: RestoreTerms
     saved_members = _members(store.access, names)
     staying = _staying_tokens(store.access, present.access, names, origin, terms.caller)
     _sift_tokens(store.access, present.access, staying, moment, origin, revives=terms.revives_tokens)
+    now, revived_roles = _with_revived(store.access, present.access, terms.revived, moment) if terms.revived else (present.access, {})
     if origin is Origin.THIS:
-        _sift_grants(store.access, present.access, moment, revives=terms.revives_tokens)
-    _keep_tokens(store.access, present.access, staying, moment)
+        _sift_grants(store.access, now, moment, revives=terms.revives_tokens)
+    _keep_tokens(store.access, now, staying, moment)
+    for key, role in revived_roles.items():
+        if key in store.access.roles:  # with its links to deleted policies, which return too
+            store.access.roles.set(key, role)
     if (bootstrap := present.access.bootstraps.get(ONLY)) is not None:
         store.access.bootstraps.set(ONLY, bootstrap)
     _keep_nodes(store, present, _members(store.access, names), saved_members)
@@ -123,6 +129,39 @@ def _sift_tokens(
             saved.tokens.set(key, None)
         elif token.membership is not None:  # times and epochs of the lost log mean nothing in this one
             saved.tokens.set(key, replace(token, membership=replace(token.membership, seen_ns=moment.time_ns, epoch=0)))
+
+
+def _with_revived(saved: AccessTables, now: AccessTables, revived: Revived, moment: Moment) -> tuple[AccessTables, dict[str, Role]]:
+    """The present records as if the named ones had just been written as the file has them. Also returns the roles among these."""
+    wanted, scratch = copy.copy(now), AccessTables(Journal())
+    wanted.policies, wanted.roles = _filled(scratch.policies, now.policies), _filled(scratch.roles, now.roles)
+    wanted.auth_methods = _filled(scratch.auth_methods, now.auth_methods)
+    wanted.binding_rules = _filled(scratch.binding_rules, now.binding_rules)
+    _put_named(wanted.policies, _revived_named(saved.policies, now.policies, revived.policies, moment), moment)
+    _put_named(wanted.roles, roles := _revived_named(saved.roles, now.roles, revived.roles, moment), moment)
+    for key in revived.auth_methods:
+        if (method := saved.auth_methods.get(key)) is not None:
+            wanted.auth_methods.set(key, replace(method, modify_index=moment.index))
+    for key in revived.binding_rules:
+        if (rule := saved.binding_rules.get(key)) is not None and rule.auth_method.lower() in wanted.auth_methods:
+            wanted.binding_rules.set(key, replace(rule, modify_index=moment.index))
+    return wanted, roles
+
+
+def _filled(empty: AccessTable[Any], present: AccessTable[Any]) -> AccessTable[Any]:
+    for key, record in present.items():
+        empty.set(key, record)
+    return empty
+
+
+def _revived_named(saved: AccessTable[Named], now: AccessTable[Named], keys: Iterable[str], moment: Moment) -> dict[str, Named]:
+    """The records of the file with these keys. One that was deleted and made anew gets the new ID, because the present links lead there."""
+    found = {}
+    for key in keys:
+        if (record := saved.get(key)) is not None:
+            heir = now.get(key) or now.find(record.name.lower()) or record
+            found[heir.id.lower()] = replace(record, id=heir.id, create_index=heir.create_index, modify_index=moment.index)
+    return found
 
 
 def _sift_grants(saved: AccessTables, now: AccessTables, moment: Moment, *, revives: bool) -> None:

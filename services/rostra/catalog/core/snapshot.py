@@ -45,6 +45,7 @@ class Saver:
         self.last_term = state.applied_term
         self.time_ns = state.time_ns
         self._date_lead_ns = state.date_lead_ns
+        self._ancestors = state.ancestors
         self._floor = state.topics.floor
         self._keys_restored_at = state.store.keys.restored_at
         self._records = RecordCapture(state.store)
@@ -80,6 +81,7 @@ class Saver:
                 date_lead_ns=self._date_lead_ns,
                 forgotten_floor=self._floor,
                 keys_restored_at=self._keys_restored_at,
+                ancestors=self._ancestors,
             )
         )
         yield from self._records.frames()
@@ -235,6 +237,7 @@ class Loader:
         self._state.applied_index = preamble.applied_index
         self._state.applied_term = preamble.applied_term
         self._state.time_ns, self._state.date_lead_ns = preamble.time_ns, preamble.date_lead_ns
+        self._state.ancestors = tuple(preamble.ancestors)
         self._floor = preamble.forgotten_floor
         self._store.keys.restored_at = preamble.keys_restored_at
 

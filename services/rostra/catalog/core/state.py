@@ -33,11 +33,11 @@ from rostra.catalog.core.key_commands import write_key
 from rostra.catalog.core.query_commands import remove_query, set_query
 from rostra.catalog.core.registrations import deregister, register
 from rostra.catalog.core.request_ids import subject_of
-from rostra.catalog.core.restore import Staging
+from rostra.catalog.core.restore import MAX_ANCESTORS, Staging
 from rostra.catalog.core.results import CommandOutcome, Results
 from rostra.catalog.core.session_commands import create_session, end_lost_sessions, end_session
 from rostra.catalog.core.transactions import rolled_back, run
-from rostra.catalog.store.changes import Changes
+from rostra.catalog.store.changes import Changes, Restore
 from rostra.catalog.store.key_store import NO_KEYS, KeyChanges
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.store import Store, fold
@@ -73,7 +73,8 @@ class ApplyResult(Struct, frozen=True):
 class CatalogState:
     """The replicated state. ``autopilot`` is None until it is first written. ``applied_index``, ``applied_term`` and ``time_ns`` are those
     of the last entry; ``time_ns`` is the only clock that decides anything. ``date_lead_ns`` is as in ``Moment``. ``changes`` is not
-    replicated, nor is ``term_before``, the term of the entry before the last; 0: unknown."""
+    replicated, nor is ``term_before``, the term of the entry before the last; 0: unknown. ``ancestors`` are the IDs of the clusters that
+    this one continues by a restore, besides those in its secrets."""
 
     def __init__(self) -> None:
         self.store = Store()
@@ -81,6 +82,7 @@ class CatalogState:
         self.topics = self._new_topics()
         self.autopilot: AutopilotConfiguration | None = None
         self.staging: Staging | None = None
+        self.ancestors: tuple[str, ...] = ()
         self.changes = Changes()
         self.applied_index = 0
         self.applied_term = 0
@@ -124,7 +126,7 @@ class CatalogState:
         if outcome is not None:
             return ApplyResult(outcome, NOTHING_TOUCHED)
         if isinstance(command, RestorePart):
-            return self._restore(command, request_id)
+            return self._restore(command, request_id, author)
         result: TransactionResult | None = None
         try:
             if isinstance(command, Transaction):
@@ -177,7 +179,7 @@ class CatalogState:
     def _new_topics(self) -> TopicIndexes:
         return TopicIndexes(lambda topic: exists(self.store, topic), calculate=lambda topic: calculated_index(self.store, topic))
 
-    def _restore(self, part: RestorePart, request_id: bytes) -> ApplyResult:
+    def _restore(self, part: RestorePart, request_id: bytes, author: Author) -> ApplyResult:
         """Adds one part of a restore to the staged state. The last part replaces the whole state by the staged one."""
         index = self.applied_index
         if part.number == 0:
@@ -197,7 +199,8 @@ class CatalogState:
                     self._set_autopilot(self.staging.autopilot)
                 self.topics = self._new_topics()
                 self.topics.load(index, ())
-                self.staging, self.changes, replaced = None, Changes(self.date_ns), True
+                self.ancestors = tuple(dict.fromkeys((*self.ancestors, *part.ancestors)))[-MAX_ANCESTORS:]
+                self.staging, self.changes, replaced = None, self.changes.after(Restore(index, self.date_ns, author)), True
         except RostraError as error:
             outcome = CommandOutcome(index, error)
             if self.staging is not None and self.staging.restore_id == part.restore_id:

@@ -46,11 +46,21 @@ class KeyEffect(Struct, frozen=True, gc=False):
     """Whether it took the lock from a session, and nobody has it now."""
 
 
+class Restore(Struct, frozen=True):
+    """The log entry at which a backup replaced the catalog."""
+
+    index: int
+    time_ns: int
+    author: Author
+
+
 class Changes:
     """The latest changes, the oldest first. All after ``before_ns`` are in ``effects``, and all after ``keys_before_ns`` are in ``keys``.
-    These are dates; 0: since it began. ``has_authors``: the log is known to take the authors of commands."""
+    These are dates; 0: since it began. ``has_authors``: the log is known to take the authors of commands. ``restore`` is the
+    one with which they begin, if any."""
 
     def __init__(self, before_ns: int = 0) -> None:
+        self.restore: Restore | None = None
         self.effects: deque[Effect] = deque()
         self.keys: deque[KeyEffect] = deque()
         self.before_ns = self.keys_before_ns = before_ns
@@ -61,6 +71,12 @@ class Changes:
     def last_index(self) -> int:
         """The log index of the last change; 0: there is none."""
         return max([ring[-1].index for ring in (self.effects, self.keys) if ring], default=0)
+
+    def after(self, restore: Restore) -> Changes:
+        """The empty list that begins with a restore."""
+        changes = Changes(restore.time_ns)
+        changes.restore, changes.has_authors = restore, self.has_authors
+        return changes
 
     def note_author(self, author: Author) -> None:
         """Notes the author of a log entry. It may have ordered an earlier change."""

@@ -13,7 +13,7 @@ from rostra.cli.commands.maint import NODE_CHECK, SERVICE_CHECK
 from rostra.cli.console_data import Row, answers, clock, first_line, limits, time_ms
 from rostra.cli.flags import Namespace, Parser, add_http_flags
 from rostra.cli.http_api import Api
-from rostra.cli.output import complain, print_json, print_text
+from rostra.cli.output import complain, print_json, print_line, print_text
 from rostra.errors import BadRequest, RostraError
 
 LAST_MS: Final = 3_600_000
@@ -71,14 +71,17 @@ def _show(api: Api, options: Namespace) -> None:
     parts = _ask(api, {**wanted, **({"since": str(since_ms)} if since_ms else {"last": f"{last_ms}ms"})})
     newest = parts[0]
     limited = limits(newest)
-    if newest["reaches_ms"] > (since_ms or newest["now_ms"] - last_ms):
+    from_ms = since_ms or newest["now_ms"] - last_ms
+    if newest["reaches_ms"] > from_ms:
         limited.append(f"The server remembers only the changes since {clock(newest['reaches_ms'])}.")
     for text in limited:
         complain(text)
     rows = _in_order(parts)
     if rows and newest.get("hides_authors"):
         complain("Who made the changes is hidden: the token lacks acl:read.")
-    if not rows and not options.follow and options.format == "pretty":
+    if (restore := newest.get("restore")) and restore["index"] and restore["time_ms"] >= from_ms:
+        _print_restore(restore, options.format)
+    elif not rows and not options.follow and options.format == "pretty":
         complain("No change is visible in this time." if limited else "Nothing changed in this time.")
     if options.format == "json" and not options.follow:
         print_json(rows)
@@ -103,6 +106,8 @@ def _follow(api: Api, wanted: Mapping[str, str], newest: Mapping[str, Any], form
         for text in limited:
             if text not in before:
                 complain(text)
+        if (restore := parts[0].get("restore")) and restore["index"] > index:
+            _print_restore(restore, format)
         _print([row for row in _in_order(parts) if row["index"] > index], format)
         index, seen_ms = max(index, parts[0]["index"]), parts[0]["now_ms"]
 
@@ -123,6 +128,12 @@ def _print(rows: Sequence[Row], format: str) -> None:  # noqa: A002 (the flag)
         else:
             print_text(f"{line(row)}\n")
     sys.stdout.flush()
+
+
+def _print_restore(restore: Row, format: str) -> None:  # noqa: A002 (the flag)
+    """A restore can change anything, so no filter hides it. It is not among the objects that programs get."""
+    text = f"{clock(restore['time_ms'])}  catalog: restored from a backup{_author(restore)}"
+    (complain if format == "json" else print_line)(text)
 
 
 def line(row: Row) -> str:

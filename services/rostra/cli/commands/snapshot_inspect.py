@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from textwrap import indent
 from typing import NamedTuple
 
 import msgspec
@@ -14,7 +15,8 @@ from rostra.cli.output import opened, print_json, print_line, print_table, print
 from rostra.cli.snapshot_files import Source, add_key_flag, snapshot_file
 from rostra.common.backup.archive import CONSULS_STATE, META, SMALL_BYTES, ArchiveWriter, BadSnapshot, consuls_meta
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.records import advised_first_index
+from rostra.common.backup.records import advised_first_index, identify
+from rostra.common.model.access import AuthMethod, BindingRule, Policy, Role
 from rostra.common.model.keys import KeyValue
 from rostra.errors import BadRequest
 
@@ -41,6 +43,9 @@ def run(arguments: Sequence[str]) -> None:
     parser.switch("kvdetails", "Also show the number and size of the keys, by the beginning of their names.")
     parser.unsigned("kvdepth", "With -kvdetails: how many parts of a name, between slashes, make a group; 0: all.", default=2)
     parser.value("kvfilter", "With -kvdetails: only keys with this prefix.")
+    parser.switch(
+        "rules", "Also show the policies with their rules, the roles, the auth methods and the binding rules. No secret is shown."
+    )
     add_key_flag(parser)
     options = parser.parse(arguments)
     if not options.arguments:
@@ -48,16 +53,46 @@ def run(arguments: Sequence[str]) -> None:
     path, reader = options.arguments[0], SnapshotReader()
     depth, prefix = options.kvdepth, os.fsencode(options.kvfilter)
     groups: defaultdict[bytes, list[int]] = defaultdict(lambda: [0, 0])
+    grants: list[dict[str, str]] = []
     try:
         with snapshot_file(path, "Checking", options.key_file) as source:
             for record in reader.read(_archived(path, source) if os.path.basename(path) == CONSULS_STATE else source.parts):
                 if options.kvdetails and isinstance(record, KeyValue) and record.key.startswith(prefix):
                     group = groups[b"/".join(record.key.split(b"/")[: depth or None])]
                     group[:] = group[0] + 1, group[1] + reader.record_size
+                elif options.rules and isinstance(record, Policy | Role | AuthMethod | BindingRule):
+                    grants.append(_grant(record))
     except BadSnapshot as error:
         raise BadRequest(f"Error verifying snapshot: {error}") from None
     keys = sorted((_Row(name.decode(errors="backslashreplace"), *group) for name, group in groups.items()), key=lambda row: -row.size)
-    (_print_json if options.format == "json" else _print_tables)(reader, source, keys if options.kvdetails else None)
+    show = _print_json if options.format == "json" else _print_tables
+    show(reader, source, keys if options.kvdetails else None, grants if options.rules else None)
+
+
+def _grant(record: Policy | Role | AuthMethod | BindingRule) -> dict[str, str]:
+    """What the record permits. ``Name`` is what a restore takes to revive it. The settings of an auth method can have secrets."""
+    match record:
+        case Policy():
+            fields = {"ID": record.id, "Datacenters": ", ".join(record.datacenters), "Rules": record.rules}
+        case Role():
+            fields = {
+                "ID": record.id,
+                "Policies": ", ".join(link.name or link.id for link in record.policies),
+                "ServiceIdentities": ", ".join(each.service for each in record.service_identities),
+                "NodeIdentities": ", ".join(each.node for each in record.node_identities),
+                "TemplatedPolicies": ", ".join(f"{each.template} {each.name}".strip() for each in record.templated_policies),
+            }
+        case AuthMethod():
+            fields = {"Type": record.type}
+        case BindingRule():
+            fields = {
+                "AuthMethod": record.auth_method,
+                "Selector": record.selector,
+                "BindType": record.bind_type,
+                "BindName": record.bind_name,
+            }
+    kind, name = identify(record)
+    return {"Kind": kind, "Name": name, "Description": record.description, **fields}
 
 
 def _archived(path: str, state: Source) -> Iterable[bytes]:
@@ -78,6 +113,7 @@ def _description(reader: SnapshotReader, source: Source) -> dict[str, int | str]
         "Term": meta.term,
         "Version": meta.version,
         "Cluster": meta.cluster,
+        **({"Continues": ", ".join(meta.lineage[:-1])} if meta.lineage[:-1] else {}),
         "Datacenter": meta.datacenter,
         "Time": meta.time,
         "Software": meta.software or "Consul",
@@ -90,12 +126,17 @@ def _types(reader: SnapshotReader) -> list[_Row]:
     return [_Row(name, kind.count, kind.size) for name, kind in reader.summary.records.items()]
 
 
-def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | None) -> None:
+def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | None, grants: list[dict[str, str]] | None) -> None:
     print_table([(name, str(value)) for name, value in _description(reader, source).items() if value != ""])
     for title, rows in (("Type", _types(reader)), ("Key Name", keys)):
         if rows is not None:
             print_line()
             print_table([(title, "Count", "Size"), *((row.name, str(row.records), str(row.size)) for row in rows)])
+    for grant in grants or ():
+        print_line(f"\n{grant['Kind'].capitalize()} {grant['Name']}")
+        for field, text in grant.items():
+            if text and field not in ("Kind", "Name"):
+                print_line(f"  {field}:\n{indent(text.rstrip(), '    ')}" if field == "Rules" else f"  {field}: {text}")
     if reader.findings:
         print_text("".join(["\n", *(f"{each}\n" for each in reader.findings)]))
     if reader.unlisted:
@@ -104,11 +145,13 @@ def _print_tables(reader: SnapshotReader, source: Source, keys: list[_Row] | Non
         print_line(f"\nTo keep the indexes, start the new cluster with raft_first_index = {advised_first_index(reader.meta.index)}")
 
 
-def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None) -> None:
+def _print_json(reader: SnapshotReader, source: Source, keys: list[_Row] | None, grants: list[dict[str, str]] | None) -> None:
     def stats(rows: list[_Row]) -> list[dict[str, object]]:
         return [{"Name": row.name, "Count": row.records, "Sum": row.size} for row in rows]
 
     shown = {"Meta": _description(reader, source), "Stats": stats(_types(reader)), "TotalSize": reader.summary.size}
     if keys is not None:
         shown |= {"StatsKV": stats(keys), "TotalSizeKV": sum(row.size for row in keys)}
+    if grants is not None:
+        shown["Rules"] = grants
     print_json({**shown, "Findings": msgspec.to_builtins(reader.findings), "Unlisted": reader.unlisted})

@@ -11,7 +11,8 @@ from rostra.cli.flags import Parser, add_server_flags
 from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line
 from rostra.cli.snapshot_files import add_key_flag, snapshot_file
-from rostra.common.backup.records import Restored, RestoreProgress
+from rostra.common.backup.records import KINDS, REVIVABLE, Restored, RestoreProgress
+from rostra.common.model.access import BindingRule
 from rostra.errors import BadRequest, Unavailable
 
 
@@ -32,8 +33,11 @@ def run(arguments: Sequence[str]) -> None:
         skipped or changed are named on standard error. FILE may be - for standard input, an s3:// URL,
         or a folder or prefix, which stands for its newest backup.
 
-        A cluster that admits its nodes keeps its members, invitations and management tokens, and
-        the caller's token. Tokens that come, go or stay deleted are named too.
+        A secure cluster keeps its members, invitations and management tokens, and the caller's token.
+        Tokens that come, go or stay deleted are named too. Its policies, roles, auth methods and
+        binding rules stay as they are now, unless you name them:
+
+            rostra snapshot restore -revive-policy config friday.snap
         """,
         arguments="FILE",
         arguments_max=1,
@@ -41,10 +45,14 @@ def run(arguments: Sequence[str]) -> None:
     add_server_flags(parser)
     add_key_flag(parser)
     parser.switch("revive-tokens", "Bring back the tokens that were deleted after the backup, except members and management tokens.")
+    for kind, row in REVIVABLE.items():
+        text = f"Bring back this {KINDS[kind].singular} as the file has it; may be repeated."
+        parser.values(row.flag, text, metavar="id" if kind is BindingRule else "name")
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
-    query = {"progress": "", **({"revive-tokens": ""} if options.revive_tokens else {})}
+    named = {row.flag: names for row in REVIVABLE.values() if (names := getattr(options, row.flag.replace("-", "_")))}
+    query = {"progress": "", **({"revive-tokens": ""} if options.revive_tokens else {}), **named}
     with snapshot_file(options.arguments[0], "Sending", options.key_file) as source:
         restored = _follow(Api(options).upload("/v1/snapshot", "restoring snapshot", source.parts, source.size, query))
     for each in restored.findings:
@@ -57,6 +65,10 @@ def run(arguments: Sequence[str]) -> None:
         complain(f"{restored.unlisted_tokens} further tokens come, go or stay deleted; the log of the server names more of them")
     for warning in restored.warnings:
         complain(f"Warning: {warning}")
+    if named and not restored.revived:
+        raise Unavailable(f"The snapshot is restored, but the agent has ignored -{min(named)}. Ask one of version 0.5 or later")
+    for name in restored.revived:
+        print_line(f"Revived {name}")
     print_line("Restored snapshot")
 
 

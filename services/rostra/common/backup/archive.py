@@ -23,6 +23,8 @@ from rostra.errors import BadRequest
 
 FORMAT: Final = "rostra-snapshot"
 VERSION: Final = 1
+CONSUL: Final = "Consul"
+"""Stands for the cluster of a file that Consul wrote, which has no ID."""
 META: Final = "meta.json"
 STATE: Final = "state/"
 CONSULS_STATE: Final = "state.bin"
@@ -60,7 +62,7 @@ class BadSnapshot(BadRequest):
 class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     """The origin of the backup: ``id`` identifies the snapshot, ``cluster`` the cluster; ``time`` has the format of RFC 3339. A file
     that Consul wrote has no ``cluster``, ``datacenter``, ``time`` and ``software``. Only a cluster that began with ``-init`` has
-    a ``heritage``."""
+    a ``heritage``. ``ancestors`` are the clusters that this one continues by a restore; before version 0.5, only ``heritage`` has them."""
 
     format: str = FORMAT
     version: int = VERSION
@@ -72,10 +74,18 @@ class Meta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     time: str
     software: str
     heritage: Heritage | msgspec.UnsetType = msgspec.UNSET
+    ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_from_consul(self) -> bool:
         return not self.software
+
+    @property
+    def lineage(self) -> tuple[str, ...]:
+        """The clusters that this one continues, and then this one."""
+        in_secrets = self.heritage.ancestors if isinstance(self.heritage, Heritage) else ()
+        named = () if self.ancestors is msgspec.UNSET else self.ancestors
+        return (*dict.fromkeys((*in_secrets, *named)), self.cluster or CONSUL)
 
 
 class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
@@ -91,9 +101,10 @@ class _ConsulsMeta(msgspec.Struct, rename="pascal", kw_only=True, frozen=True):
     time: str = ""
     software: str = ""
     heritage: Heritage | msgspec.UnsetType = msgspec.UNSET
+    ancestors: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
-_SHARED: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "heritage")
+_SHARED: Final = ("id", "index", "term", "cluster", "datacenter", "time", "software", "heritage", "ancestors")
 
 
 class RecordStats(msgspec.Struct, rename="pascal", frozen=True):
@@ -330,6 +341,16 @@ class ArchiveReader:
                 raise BadSnapshot(f"the snapshot is damaged: {name} has changed (its SHA-256 differs)")
         if len(written) != len(members):
             raise BadSnapshot(f"the snapshot is damaged: {SUMS} lists other files")
+
+
+def description_in(parts: Iterable[bytes]) -> Meta:
+    """Reads a plain file up to its description, with which rostra and Consul begin. The rest is not verified."""
+    reader = ArchiveReader()
+    for data in parts:
+        for _ in reader.feed(data):
+            if reader.meta is not None:
+                return reader.meta
+    return reader.finish()[0]
 
 
 def consuls_meta(data: bytes) -> tuple[Meta, int]:

@@ -74,7 +74,7 @@ class TokenChange(Struct, frozen=True, rename="pascal"):
 
 class Restored(Struct, frozen=True, rename="pascal"):
     """The result of a restore, which took effect at the log index ``index``. ``unlisted`` counts the findings that are left out, and
-    ``unlisted_tokens`` the tokens."""
+    ``unlisted_tokens`` the tokens. ``revived`` has the kind and the name of each record that the caller has named."""
 
     index: int
     findings: tuple[Finding, ...] = ()
@@ -82,6 +82,7 @@ class Restored(Struct, frozen=True, rename="pascal"):
     warnings: tuple[str, ...] = ()
     tokens: tuple[TokenChange, ...] = ()
     unlisted_tokens: int = 0
+    revived: tuple[str, ...] = ()
 
 
 class Kind(NamedTuple):
@@ -116,6 +117,21 @@ KINDS: Final[Mapping[type, Kind]] = {
     AutopilotConfiguration: Kind("autopilot", "autopilot", lambda configuration: ""),
 }
 """In the order of a summary."""
+
+
+class Revivable(NamedTuple):
+    """How the caller of a restore names a type of record: by a field of ``Revived``, or by a flag, which is also the HTTP parameter."""
+
+    field: str
+    flag: str
+
+
+REVIVABLE: Final[Mapping[type, Revivable]] = {
+    Policy: Revivable("policies", "revive-policy"),
+    Role: Revivable("roles", "revive-role"),
+    AuthMethod: Revivable("auth_methods", "revive-auth-method"),
+    BindingRule: Revivable("binding_rules", "revive-binding-rule"),
+}
 
 
 def identify(record: Record) -> tuple[str, str]:

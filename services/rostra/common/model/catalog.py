@@ -200,6 +200,15 @@ class Deregistration(Struct, frozen=True):
     check_id: str = ""
 
 
+class Revived(Struct, frozen=True):
+    """Records of access control that a restore brings back as the file has them (``rostra.v1.RevivedRecords``)."""
+
+    policies: tuple[str, ...] = ()
+    roles: tuple[str, ...] = ()
+    auth_methods: tuple[str, ...] = ()
+    binding_rules: tuple[str, ...] = ()
+
+
 class RestoreTerms(Struct, frozen=True):
     """What decides which members and tokens a restore keeps. The fields are described at ``RestoreTerms`` in command.proto."""
 
@@ -209,6 +218,7 @@ class RestoreTerms(Struct, frozen=True):
     authority: str = ""
     caller: str = ""
     revives_tokens: bool = False
+    revived: Revived | None = None
 
 
 class RestorePart(Struct, frozen=True):
@@ -224,6 +234,7 @@ class RestorePart(Struct, frozen=True):
     lock_delay_ns: int = 0
     needs_level_4: bool = False
     terms: RestoreTerms | None = None
+    ancestors: tuple[str, ...] = ()
 
 
 class CoordinateUpdate(Struct, frozen=True):

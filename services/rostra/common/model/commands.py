@@ -24,7 +24,7 @@ from rostra.common.model.access import AdmitNode, BeginAccess, ExpireTokens, Not
 from rostra.common.model.access_rules import check_access_record, check_begin_access, check_remove_access, check_set_access, level_of_record
 from rostra.common.model.authors import AUTHOR_LEVEL, UNKNOWN, Author, encode_author
 from rostra.common.model.autopilot import AutopilotChange
-from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart, RestoreTerms
+from rostra.common.model.catalog import NO_DEFINITION, CoordinateUpdate, Deregistration, Registration, RestorePart, RestoreTerms, Revived
 from rostra.common.model.changes import Command, CommandGroup
 from rostra.common.model.check_kinds import CHECK_KINDS
 from rostra.common.model.key_history import (
@@ -78,7 +78,7 @@ from rostra.common.model.query_rules import check_remove_query, check_set_query
 from rostra.common.model.rules import check_autopilot_change, check_coordinate_update, check_deregistration, check_registration
 from rostra.common.model.sessions import CreateSession, DestroySession
 from rostra.errors import BadRequest
-from rostra.v1 import command_pb2
+from rostra.v1 import command_pb2, snapshot_pb2
 
 C = TypeVar("C")
 
@@ -96,6 +96,8 @@ FIELD_LEVELS: Final[Mapping[str, int]] = {
     "rostra.v1.RestorePart.lock_delay_ns": 3,
     "rostra.v1.RestorePart.needs_level_4": 4,
     "rostra.v1.RestorePart.terms": 4,
+    "rostra.v1.RestorePart.ancestors": 5,
+    "rostra.v1.RestoreTerms.revived": 5,
     "rostra.v1.Registration.session": 2,
     "rostra.v1.Session.owns_node": 2,
     "rostra.v1.Node.locality": 3,
@@ -196,6 +198,12 @@ def command_from_proto(message: command_pb2.Command) -> Command:
     return command
 
 
+def revived_in(message: command_pb2.RestoreTerms | snapshot_pb2.RestoreSnapshotRequest) -> Revived | None:
+    """The field ``revived`` of the message; None if it names no record."""
+    names = [tuple(getattr(message.revived, field)) for field in Revived.__struct_fields__]
+    return Revived(*names) if any(names) else None
+
+
 def check_command(command: Command) -> None:
     """Raises ``BadRequest``, which names the field, for a command that every catalog would refuse, whatever its state."""
     _BY_TYPE[type(command)].check(command)
@@ -280,13 +288,15 @@ def _check_group(group: CommandGroup) -> None:
 
 
 def _restore_to_proto(part: RestorePart) -> command_pb2.RestorePart:
-    return command_pb2.RestorePart(**{**asdict(part), "terms": part.terms and asdict(part.terms)})
+    terms = part.terms and {**asdict(part.terms), "revived": part.terms.revived and asdict(part.terms.revived)}
+    return command_pb2.RestorePart(**{**asdict(part), "terms": terms})
 
 
 def _restore_from_proto(message: command_pb2.RestorePart) -> RestorePart:
     fields = {name: getattr(message, name) for name in RestorePart.__struct_fields__}
     terms = {name: getattr(message.terms, name) for name in RestoreTerms.__struct_fields__}
-    fields["terms"] = RestoreTerms(**{**terms, "ancestors": tuple(message.terms.ancestors)}) if message.HasField("terms") else None
+    terms |= {"ancestors": tuple(message.terms.ancestors), "revived": revived_in(message.terms)}
+    fields |= {"ancestors": tuple(message.ancestors), "terms": RestoreTerms(**terms) if message.HasField("terms") else None}
     return RestorePart(**fields)
 
 

@@ -10,12 +10,14 @@ from typing import Any, Final
 
 from grpc import aio
 from msgspec import Struct
+from msgspec.structs import asdict
 
 from rostra.common.backup.records import Finding, Restored, RestoreProgress, TokenChange
+from rostra.common.model.catalog import Revived
 from rostra.common.model.consistency import Consistency
 from rostra.common.role_clients.calls import Repeat, ServerClient, converted, request_header
 from rostra.common.rpc.status import error_from_rpc, readable
-from rostra.errors import Unavailable
+from rostra.errors import Unavailable, Unsupported
 from rostra.v1 import common_pb2, snapshot_pb2
 from rostra.v1.snapshot_pb2_grpc import SnapshotServiceStub
 
@@ -51,9 +53,14 @@ class SnapshotClient(ServerClient):
         what = first.description
         return SavedSnapshot(what.index, what.known_leader, what.last_contact_ms, converted(attrgetter("data"), others), what.is_sealed)
 
-    async def restore(self, chunks: AsyncIterator[bytes], *, revives_tokens: bool = False) -> AsyncGenerator[RestoreProgress | Restored]:
+    async def restore(
+        self, chunks: AsyncIterator[bytes], *, revives_tokens: bool = False, revived: Revived | None = None
+    ) -> AsyncGenerator[RestoreProgress | Restored]:
         """Sends a whole file. Then yields the progress, and the result at the end. Closing it before that cancels the restore."""
-        call = await self._servers.ask(partial(self._begin_restore, revives_tokens), Repeat.NEVER)
+        first = snapshot_pb2.RestoreSnapshotRequest(
+            wants_progress=True, revives_tokens=revives_tokens, revived=revived and snapshot_pb2.RevivedRecords(**asdict(revived))
+        )
+        call = await self._servers.ask(partial(self._begin_restore, first), Repeat.NEVER)
         try:
             if await _send_all(call, chunks):
                 await call.done_writing()
@@ -66,23 +73,35 @@ class SnapshotClient(ServerClient):
                     tokens = tuple(
                         TokenChange(each.accessor_id, each.description, each.change, each.is_management) for each in result.tokens
                     )
-                    yield Restored(result.index, findings, result.unlisted, tuple(result.warnings), tokens, result.unlisted_tokens)
+                    yield Restored(
+                        result.index,
+                        findings,
+                        result.unlisted,
+                        tuple(result.warnings),
+                        tokens,
+                        result.unlisted_tokens,
+                        tuple(result.revived),
+                    )
                     return
                 yield RestoreProgress(answer.progress.done_bytes, answer.progress.total_bytes)
             raise Unavailable("the server ended the restore without an answer")
         finally:
             call.cancel()
 
-    async def _begin_restore(self, revives_tokens: bool, channel: aio.Channel, hold_s: float) -> Any:
+    async def _begin_restore(self, first: snapshot_pb2.RestoreSnapshotRequest, channel: aio.Channel, hold_s: float) -> Any:
         """Returns the call when the server is ready for the file. Only this part can be repeated, because the file can be read once."""
         try:
             call = self._method(channel, "RestoreSnapshot")()
         except aio.UsageError as error:
             raise Unavailable(str(error)) from None
         try:
-            header = request_header(self._datacenter, hold_s)
-            await _write(call, snapshot_pb2.RestoreSnapshotRequest(header=header, wants_progress=True, revives_tokens=revives_tokens))
-            await _next(call)
+            first.header.CopyFrom(request_header(self._datacenter, hold_s))
+            await _write(call, first)
+            answer = await _next(call)
+            if first.HasField("revived") and answer is not None and not answer.accepted.knows_revived:
+                raise Unsupported(
+                    "nothing was restored: to name policies, roles, auth methods or binding rules, every server needs version 0.5"
+                )
         except BaseException:
             call.cancel()
             raise

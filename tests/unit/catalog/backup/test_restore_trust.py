@@ -35,7 +35,7 @@ from rostra.common.model.access import (
     Token,
 )
 from rostra.common.model.admission import Heritage, node_accessor
-from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, RestorePart, RestoreTerms, Service
+from rostra.common.model.catalog import SERF_HEALTH, Check, HealthStatus, Node, Registration, RestorePart, RestoreTerms, Revived, Service
 from rostra.common.model.commands import encode_command
 from rostra.errors import PermissionDenied, Unsupported
 
@@ -49,7 +49,7 @@ FORMATS = pytest.mark.parametrize("in_consuls_format", [False, True])
 class Cluster(Book):
     """IDs are the names of the records. ``level`` is what all servers understand."""
 
-    def __init__(self, cluster_id: str, heritage: Heritage | None = OURS, *, level: int = 4) -> None:
+    def __init__(self, cluster_id: str, heritage: Heritage | None = OURS, *, level: int = 5) -> None:
         super().__init__()
         self.id, self.first, self.level = cluster_id, heritage, level
         if heritage is not None:
@@ -95,7 +95,9 @@ class Cluster(Book):
         heritage = (self.access.heritage or self.first) if has_secrets else None
         return b"".join(Backup(self.state, self.id, "dc1", in_consuls_format=in_consuls_format, heritage=heritage).file())
 
-    async def restore(self, file: bytes, before_last: Callable[[], None] = lambda: None, **terms: Any) -> Restored:
+    async def restore(
+        self, file: bytes, before_last: Callable[[], None] = lambda: None, names: Revived | None = None, **terms: Any
+    ) -> Restored:
         async def chunks() -> AsyncIterator[bytes]:
             yield file
 
@@ -111,7 +113,7 @@ class Cluster(Book):
             pass
 
         admitting = self.first and Admitting(RestoreTerms(self.id, **terms), self.first, has_secrets)
-        *_, restored = [step async for step in restore(chunks(), lambda: self.state, propose, admitting)]
+        *_, restored = [step async for step in restore(chunks(), lambda: self.state, propose, admitting, own_cluster=self.id, names=names)]
         assert isinstance(restored, Restored)
         return restored
 
@@ -136,7 +138,7 @@ def changes(restored: Restored) -> dict[str, str]:
     return {each.description.removeprefix("about ") or each.accessor_id: each.change for each in restored.tokens}
 
 
-def lived(cluster_id: str = "a", heritage: Heritage = OURS, level: int = 4) -> Cluster:
+def lived(cluster_id: str = "a", heritage: Heritage = OURS, level: int = 5) -> Cluster:
     cluster = Cluster(cluster_id, heritage, level=level)
     cluster.token("once", invitation=Invitation(max_uses=1))
     cluster.token("revoked", invitation=Invitation(for_servers=True))

@@ -111,7 +111,7 @@ async def test_the_answer_to_head_has_no_body_also_if_it_would_be_a_stream() -> 
 async def test_a_streamed_body_is_received_only_as_fast_as_its_handler_reads(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     go_on, sizes, length = asyncio.Event(), [], 32 * STREAM_BUFFER_BYTES
 
-    async def restore(parts: AsyncIterator[bytes], revives_tokens: bool) -> AsyncIterator[Restored]:
+    async def restore(parts: AsyncIterator[bytes], **terms: object) -> AsyncIterator[Restored]:
         await go_on.wait()
         sizes.extend([len(part) async for part in parts])
         yield Restored(1)

@@ -12,7 +12,8 @@ from typing import Final
 
 import msgspec
 
-from rostra.common.backup.records import Restored, RestoreProgress
+from rostra.common.backup.records import REVIVABLE, Restored, RestoreProgress
+from rostra.common.model.catalog import Revived
 from rostra.errors import RostraError
 from rostra.gateway.api.base.rights import ACL_WRITE
 from rostra.gateway.api.base.route import Rated, Route
@@ -38,8 +39,8 @@ class SnapshotEndpoints(Subject):
             route("GET", "/v1/snapshot", "Saves the catalog as a file.", self.save,
                   parameters=("dc", "stale", "consistent", "format", "seal"), answers=(FILE_TYPE, SEALED_TYPE)),
             route("PUT", "/v1/snapshot", "Restores the catalog from a file of rostra or of Consul.", self.restore,
-                  parameters=("dc", "progress", "revive-tokens"), body_type=FILE_TYPE, streams_body=True,
-                  answers=("application/json", LINES_TYPE)),
+                  parameters=("dc", "progress", "revive-tokens", *(row.flag for row in REVIVABLE.values())), body_type=FILE_TYPE,
+                  streams_body=True, answers=("application/json", LINES_TYPE)),
         ]  # fmt: skip
 
     async def save(self, request: Request) -> StreamedAnswer:
@@ -69,7 +70,7 @@ class SnapshotEndpoints(Subject):
             return StreamedAnswer([LINES, VARY], _lines(await anext(steps), steps), has_end=True)
         *_, restored = [step async for step in steps]
         assert isinstance(restored, Restored), "the last step is the result"
-        return json_answer(msgspec.json.encode(restored)) if restored.findings or restored.warnings or restored.tokens else DONE
+        return DONE if restored == Restored(restored.index) else json_answer(msgspec.json.encode(restored))
 
     async def _steps(self, request: Request) -> AsyncGenerator[RestoreProgress | Restored]:
         """In this datacenter, the result waits up to ``CATCH_UP_S`` for the views of this agent."""
@@ -78,7 +79,10 @@ class SnapshotEndpoints(Subject):
         revives = request.parameters.get("revive-tokens", "false")
         if revives not in ("", "true", "false"):
             raise HttpError(400, "Bad request: revive-tokens must be true or false")
-        async with aclosing(self._backends.snapshots.of(other).restore(request.stream, revives_tokens=revives != "false")) as steps:
+        names = {row.field: tuple(request.parameters.all(row.flag)) for row in REVIVABLE.values()}
+        revived = Revived(**names) if any(names.values()) else None
+        steps = self._backends.snapshots.of(other).restore(request.stream, revives_tokens=revives != "false", revived=revived)
+        async with aclosing(steps):
             async for step in steps:
                 if isinstance(step, Restored) and not other:
                     await self._backends.writer.caught_up(step.index, timeout_s=CATCH_UP_S)

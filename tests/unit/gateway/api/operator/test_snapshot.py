@@ -10,6 +10,7 @@ import pytest
 
 from rostra.common.backup.archive import BadSnapshot
 from rostra.common.backup.records import Finding, Restored, TokenChange
+from rostra.common.model.catalog import Revived
 from rostra.common.model.consistency import Consistency
 from rostra.errors import Unavailable
 from rostra.gateway.settings import GatewaySettings, Limits
@@ -49,7 +50,7 @@ async def test_the_format_is_consuls_but_for_the_released_command(world: World, 
 async def test_a_restore_answers_with_what_it_skipped_and_with_its_progress_if_asked(world: World) -> None:
     world.snapshots.result = Restored(8, (Finding("intention", "a => b", "no mesh"),))
     found = {"Kind": "intention", "Name": "a => b", "Problem": "no mesh", "IsKept": False, "IsInternal": False}
-    restored = {"Index": 8, "Findings": [found], "Unlisted": 0, "Warnings": [], "Tokens": [], "UnlistedTokens": 0}
+    restored = {"Index": 8, "Findings": [found], "Unlisted": 0, "Warnings": [], "Tokens": [], "UnlistedTokens": 0, "Revived": []}
     assert json.loads((await world.put("/v1/snapshot", b"x")).body) == restored
     progress = {"Progress": {"DoneBytes": 0, "TotalBytes": 10}}
     assert [*map(json.loads, (await world.put("/v1/snapshot?progress", b"x")).body.splitlines())] == [progress, {"Restored": restored}]
@@ -127,3 +128,8 @@ async def test_a_body_that_stops_coming_is_given_up() -> None:
             break
     assert (await connection.receive()).status == 408
     await world.stop()
+
+
+async def test_the_records_that_return_are_named_by_parameters(world: World) -> None:
+    await world.put("/v1/snapshot?revive-policy=a&revive-policy=b&revive-role=c&revive-auth-method=d&revive-binding-rule=e", b"x")
+    assert world.snapshots.revived == Revived(("a", "b"), ("c",), ("d",), ("e",))
