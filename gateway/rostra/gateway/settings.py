@@ -75,6 +75,8 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     acl_default_policy: str = "allow"
     """Stated in every answer."""
     acl_report_only: bool = False
+    is_secure_cluster: bool = False
+    """The cluster admits its nodes, so a node stays a member until ``rostra node remove``."""
     pretty: bool = False
     """Indent every answer, as Consul does with ``-dev``."""
     default_query_time_s: float = 300.0

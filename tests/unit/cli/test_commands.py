@@ -59,6 +59,24 @@ def test_force_leave_names_one_node_and_may_prune_it(rostra: Rostra, agent: Fake
     assert rostra("force-leave", "a", "b").code == exits.FAILED
 
 
+@pytest.mark.parametrize(
+    ("nodes", "said"),
+    [
+        (b'[{"Node": "Web"}]', "web stays a member of this secure cluster"),
+        ((403, "Permission denied"), "If this is a secure cluster, web stays a member"),
+        ((500, "No cluster leader"), ""),
+        (b'[{"Node": "db"}]', ""),
+        ((401, "ACL support disabled"), ""),
+        ((404, ""), ""),
+    ],
+)
+def test_force_leave_says_that_an_admitted_node_stays_a_member(rostra: Rostra, agent: FakeAgent, nodes, said: str) -> None:
+    agent.answers.update({"PUT /v1/agent/force-leave/web": b"", "GET /v1/acl/nodes": nodes})
+    outcome = rostra("force-leave", "web")
+    assert (outcome.code, outcome.out, outcome.err.partition(", and ")[0]) == (exits.OK, "", said)
+    assert outcome.err.endswith("rostra node remove web\n") == bool(said)
+
+
 def test_info_shows_sections_and_their_values_in_order(rostra: Rostra, agent: FakeAgent) -> None:
     agent.answers["GET /v1/agent/self"] = {"Config": {}, "Stats": {"raft": {"term": "2", "state": "Leader"}, "build": {"version": "1"}}}
     assert rostra("info").out == "build:\n\tversion = 1\nraft:\n\tstate = Leader\n\tterm = 2\n"

@@ -160,6 +160,7 @@ class Console:
             "read_only": self._web_pages.read_only,
             "acl": self._has_acl,
             "acl_report_only": settings.acl_report_only,
+            "secure_cluster": settings.is_secure_cluster,
             "domain": settings.domains[0].removesuffix("."),
             "dns_port": settings.console.dns_port,
             "dashboards": settings.console.dashboards,

@@ -91,7 +91,8 @@ class Status(Subject):
         return None if pool is None else pool.encrypted
 
     async def _of_servers(self, request: Request, members: Awaitable[Sequence[Member] | None]) -> Verdict:
-        return verdicts.of_servers(await self._situation.cluster_of(request, await members), self._backends.unreached())
+        cluster = await self._situation.cluster_of(request, await members)
+        return verdicts.of_servers(cluster, self._backends.unreached(), is_secure=self._settings.is_secure_cluster)
 
     async def _of_services(self, processes: Sequence[NodeProcess], hidden: Sequence[str]) -> Verdict:
         return verdicts.forbidden(AGENT_READ) if "agent" in hidden else verdicts.of_services(processes)

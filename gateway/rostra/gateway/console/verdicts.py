@@ -79,7 +79,7 @@ def unanswered(reason: str) -> Verdict:
     return Verdict(State.UNKNOWN, f"It could not be asked: {reason}.", "Mend the other problems first, and ask again.")
 
 
-def of_servers(cluster: Fields, unreached: str) -> Verdict:
+def of_servers(cluster: Fields, unreached: str, *, is_secure: bool = False) -> Verdict:
     """``cluster`` is a result of the module ``cluster``. ``unreached`` says why this node reaches no server; empty: it reaches one."""
     state = State(cluster["state"])
     text = " ".join([cluster["text"], *(f"{reason}." for reason in cluster["reasons"])])
@@ -100,7 +100,8 @@ def of_servers(cluster: Fields, unreached: str) -> Verdict:
     if state is State.WARNING:
         is_short, steps = cluster["voters"] < cluster["expected_voters"], []
         if cluster["reasons"] or not is_short:
-            steps.append("Run rostra status on each server that is not well. Remove a lost one: rostra force-leave NAME.")
+            remove = "node remove" if is_secure else "force-leave"
+            steps.append(f"Run rostra status on each server that is not well. Remove a lost one: rostra {remove} NAME.")
         if is_short:
             steps.append(f"Start or add the missing servers. If fewer are intended: {SET_MIN_QUORUM}={cluster['voters']}.")
         return Verdict(state, text, " ".join(steps))

@@ -26,6 +26,7 @@ def gateway_settings(settings: Settings, identity: Identity) -> GatewaySettings:
         node_name=identity.name,
         acl_default_policy=settings.acl.default_policy if settings.acl.enabled else "allow",
         acl_report_only=settings.acl.report_only,
+        is_secure_cluster=settings.admission.is_on,
         pretty=settings.dev,
         default_query_time_s=settings.queries.default_query_time_s,
         max_query_time_s=settings.queries.max_query_time_s,

@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
+from typing import Final
 
 from rostra.cli.flags import Parser, add_http_flags
-from rostra.cli.http_api import Api, path_of
-from rostra.errors import BadRequest
+from rostra.cli.http_api import Api, Refused, path_of
+from rostra.cli.output import complain
+from rostra.errors import BadRequest, RostraError
+
+FORBIDDEN: Final = 403
+ASK_S: Final = 2.0
+"""Operators repair a cluster without a leader with this command, so it does not wait for one."""
 
 
 def run(arguments: Sequence[str]) -> None:
@@ -15,6 +22,8 @@ def run(arguments: Sequence[str]) -> None:
         """
         Takes a failed member for left: its node, services and checks go from the catalog.
         A member that is alive after all refutes this and stays.
+
+        In a secure cluster, the node stays a member, and gets the present secrets when it starts again. rostra node remove removes it.
         """,
         arguments="NAME",
     )
@@ -25,4 +34,19 @@ def run(arguments: Sequence[str]) -> None:
     if len(options.arguments) != 1:
         raise BadRequest("A single node name must be specified to force leave; rostra force-leave -h shows how")
     query = {name: "1" for name in ("prune", "wan") if getattr(options, name)}
-    Api(options).put(path_of("agent", "force-leave", options.arguments[0]), "force leaving", query)
+    api, name = Api(options), options.arguments[0]
+    api.put(path_of("agent", "force-leave", name), "force leaving", query)
+    if not options.wan and (is_member := _is_member(api, name)) is not False:
+        stays = f"{name} stays a member of this secure cluster" if is_member else f"If this is a secure cluster, {name} stays a member"
+        complain(f"{stays}, and gets the present secrets when it starts again. Remove it with: rostra node remove {name}")
+
+
+def _is_member(api: Api, name: str) -> bool | None:
+    """Whether a leader lists the node as admitted. None: the token may not know."""
+    try:
+        answer = api.ask("GET", "/v1/acl/nodes", "listing the nodes", timeout_s=ASK_S)
+    except Refused as error:
+        return None if error.code == FORBIDDEN else False
+    except RostraError:
+        return False
+    return any(each["Node"].lower() == name.lower() for each in json.loads(answer.body))

@@ -60,7 +60,7 @@ def run_remove_peer(arguments: Sequence[str]) -> None:
         """
         Removes a server from the Raft configuration: one that will not come back, and that the cluster has not let go of by
         itself. Where the server still shows in "rostra members", rostra force-leave is the better way; one that is alive is
-        taken in again.
+        taken in again. In a secure cluster, use rostra node remove: after the other two commands, the server is still a member.
         """,
     )
     add_server_flags(parser)

@@ -61,6 +61,12 @@ def test_two_healthy_voters_are_too_few_if_more_are_expected(in_gossip, min_quor
     assert (verdict.state, "-min-quorum=2" in verdict.advice, "force-leave" in verdict.advice) == (expected, expected == "warning", False)
 
 
+@pytest.mark.parametrize(("is_secure", "command"), [(False, "force-leave"), (True, "node remove")])
+def test_the_advice_for_a_lost_server_is_the_command_that_removes_it(is_secure, command):
+    cluster = seen(by_autopilot(state(server("s2"), server("s3", healthy=False, serf_status="failed"))))
+    assert verdicts.of_servers(cluster, "", is_secure=is_secure).advice.endswith(f"Remove a lost one: rostra {command} NAME.")
+
+
 def test_a_server_that_does_not_vote_yet_does_not_count():
     found = by_autopilot(state(server("s2"), server("s3", voter=False)), (), [with_tags("s2", id="s2", expect="3")])
     assert (found["state"], found["voters"], found["expected_voters"]) == ("warning", 2, 3)

@@ -6,6 +6,7 @@ import { h } from "./dom.js";
 import { go } from "./app.js";
 import { lockLines, losses } from "./impact.js";
 import { curl, hiddenNotice, quoted } from "./parts.js";
+import { mayRemoveMember, removeMember, showRemoval } from "./members.js";
 import { mayWrite } from "./rights.js";
 import { to, toService } from "./routes.js";
 import { agent, withQuery, write } from "./server.js";
@@ -86,12 +87,9 @@ export function deregister(page, { service, node, id, checks }) {
   return mayRemove && change(t("act.deregister"), begin);
 }
 
-/** Removes what a dead node left. A living one would register itself again. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
+/** Removes a failed node, or one without an agent. @param {Page} page @param {any} node @param {any[]} instances @param {{answer: any, failure: any}} locks */
 export function removeNode(page, { name, kind, instances: count }, instances, locks) {
-  const { dc } = page.route;
-  const body = { Datacenter: dc, Node: name };
-  const path = kind ? `/v1/agent/force-leave/${encodeURIComponent(name)}?prune` : "/v1/catalog/deregister";
-  const isHere = !kind || dc === agent.datacenter;
+  const way = !kind ? fromCatalog(page, name) : agent.secure_cluster ? fromSecureCluster(page, name) : fromGossip(page, name);
   async function begin() {
     const done = await review(page, {
       title: t("act.remove_title", { name }),
@@ -100,15 +98,58 @@ export function removeNode(page, { name, kind, instances: count }, instances, lo
         h("ul", null, instances.map(({ service, id }) => h("li", null, id === service ? id : `${id} (${service})`))),
         hiddenNotice(page.data),
         h("ul", { class: "impact" }, lockLines(locks, name)),
-        h("p", { class: "quiet" }, t(kind ? "act.remove_returns" : "act.remove_catalog")),
-        !isHere && h("p", null, t("act.there_dc", { dc })),
+        way.effect,
       ],
-      command: kind ? `rostra force-leave -prune ${quoted(name)}` : curl(path, { method: "PUT", body: JSON.stringify(body) }),
+      command: way.command,
       action: t("act.remove_do", { name }),
       danger: true,
-      write: isHere ? () => write("PUT", path, kind ? undefined : body) : undefined,
+      write: way.write,
     });
-    if (done) go(to("nodes"));
+    if (!done) return;
+    go(to("nodes"));
+    way.report?.();
   }
-  return (kind ? mayWrite(page, "operator") : mayWrite(page, "node", name)) && change(t("act.remove"), begin, { class: "danger" });
+  return way.isAllowed && change(t("act.remove"), begin, { class: "danger" });
+}
+
+/**
+ * One way to remove a node. Without `write`, this agent cannot do it. `report` shows the result.
+ * @typedef {{isAllowed?: boolean, effect: import("./dom.js").Child, command: string, write?: () => Promise<unknown>, report?: () => void}} Way
+ */
+
+/** @param {Page} page @param {string} name @returns {Way} */
+function fromCatalog(page, name) {
+  const path = "/v1/catalog/deregister";
+  const body = { Datacenter: page.route.dc, Node: name };
+  return {
+    isAllowed: mayWrite(page, "node", name),
+    effect: h("p", { class: "quiet" }, t("act.remove_catalog")),
+    command: curl(path, { method: "PUT", body: JSON.stringify(body) }),
+    write: () => write("PUT", path, body),
+  };
+}
+
+/** @param {Page} page @param {string} name @returns {Way} */
+function fromGossip(page, name) {
+  const { dc } = page.route;
+  const isHere = dc === agent.datacenter;
+  return {
+    isAllowed: mayWrite(page, "operator"),
+    effect: [h("p", { class: "quiet" }, t("act.remove_returns")), !isHere && h("p", null, t("act.there_dc", { dc }))],
+    command: `rostra force-leave -prune ${quoted(name)}`,
+    write: isHere ? () => write("PUT", `/v1/agent/force-leave/${encodeURIComponent(name)}?prune`) : undefined,
+  };
+}
+
+/** A secure cluster has one datacenter. @param {Page} page @param {string} name @returns {Way} */
+function fromSecureCluster(page, name) {
+  /** @type {import("./members.js").Removal} */
+  let removal;
+  return {
+    isAllowed: mayRemoveMember(page),
+    effect: [h("p", null, t("member.effect")), h("p", null, t("member.key_effect"))],
+    command: `rostra node remove ${quoted(name)}`,
+    write: async () => (removal = await removeMember(name)),
+    report: () => showRemoval(removal),
+  };
 }

@@ -4,7 +4,7 @@ const settings = JSON.parse(document.getElementById("settings")?.textContent ?? 
 const TOKEN = "rostra.token";
 const MOST_TRIES = 3;
 
-/** What the server says of itself: base, datacenter, node, version, read_only, acl, domain, dashboards. @type {Record<string, any>} */
+/** What the server says of itself: base, datacenter, node, version, read_only, acl, secure_cluster, domain, dashboards. @type {Record<string, any>} */
 export const agent = settings;
 
 /** The URL of the console's first page. Addresses in the page are relative, because only the browser knows the prefix of a proxy. */

@@ -824,6 +824,49 @@ const WORDS = {
   ],
   "act.remove_do": ["Remove {name}", "移除 {name}"],
 
+  // Removing a member of a secure cluster
+  "member.effect": [
+    "It is then no member of the cluster: it gets no later key or certificate, and can return only with an invitation. A server also leaves Raft.",
+    "此后它不再是集群成员：不会再获得密钥或证书，只能凭邀请重新加入。服务器还会退出 Raft。",
+  ],
+  "member.key_effect": [
+    "The gossip key, which the machine knows, is changed on all nodes.",
+    "该机器知道的 gossip 密钥将在所有节点上更换。",
+  ],
+  "member.removed": ["Removed {name}", "已移除 {name}"],
+  "member.not_admitted": ["{name} was not admitted", "{name} 未被接纳"],
+  "member.key_kept": [
+    "The machine still has the gossip key. Change that with: rostra rotate gossip-key",
+    "该机器仍持有 gossip 密钥。请运行以下命令更换：rostra rotate gossip-key",
+  ],
+  "member.key_step": ["Changing the gossip key: step {step} of {steps}.", "正在更换 gossip 密钥：第 {step} 步，共 {steps} 步。"],
+  "member.key_waits": ["Not running: {names}. Start or remove each such server.", "未运行：{names}。请启动或移除这些服务器。"],
+  "member.key_goes_on": [
+    "The change goes on without this page: rostra rotate status shows it.",
+    "关闭此页面后更换仍会继续：可用 rostra rotate status 查看。",
+  ],
+  "member.key_changed": [
+    "Changed the gossip key on {count} {count|node|nodes}. Nodes that are off follow when they return.",
+    "已在 {count} 个节点上更换 gossip 密钥。已关闭的节点恢复后会自动跟进。",
+  ],
+  "member.invitation": [
+    "Its invitation can admit it again. Revoke that with: rostra invite revoke {id}",
+    "它的邀请仍可使其重新加入。撤销命令：rostra invite revoke {id}",
+  ],
+  "member.services": ["It had the tokens of these services: {names}. Replace them.", "它持有这些服务的令牌：{names}。请更换。"],
+  "member.server": [
+    "It was a server, and knew every secret. If it is in the wrong hands, run: rostra rotate all DIR. If the log is on etcd, first revoke its login there.",
+    "它曾是服务器，知道所有机密。如果它落入他人之手，请运行：rostra rotate all DIR。如果日志在 etcd 上，请先撤销它在那里的登录凭据。",
+  ],
+  "member.unrenewed": [
+    "The servers still accept its certificate if version 0.3 has issued it, until these nodes have renewed theirs: {names}.",
+    "如果它的证书由 0.3 版签发，在这些节点续期之前服务器仍会接受该证书：{names}。",
+  ],
+  "member.older": [
+    "Clients of version 0.3 tell their keys to anybody who has the old one. Upgrade {names}, then run: rostra rotate gossip-key",
+    "0.3 版客户端会把密钥告诉任何持有旧密钥的一方。请升级 {names}，然后运行：rostra rotate gossip-key",
+  ],
+
   // Health over time
   "history.span": ["Time shown", "时间范围"],
   "history.from": ["known from {time} on", "记录始于 {time}"],
