@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from rostra.cli.flags import Parser
 from rostra.cli.output import Progress, complain
-from rostra.common.backup.sources import KEY_VARIABLE, StoredBackup, open_stored, parts_of, peek_seal, size_of, unsealed
+from rostra.common.backup.sources import KEY_VARIABLE, Keys, StoredBackup, open_stored, parts_of, peek_seal, size_of
 
 STANDARD_INPUT = ("-", "/dev/stdin")
 
@@ -29,7 +29,10 @@ def add_key_flag(parser: Parser) -> None:
 @contextmanager
 def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]:
     """Opens a backup as ``open_backup`` does, or standard input for ``-``. A bar with the word ``doing`` shows how much of it is read."""
-    with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path) as stored:
+    keys = Keys(key_file)
+    with nullcontext(_standard_input(path)) if path in STANDARD_INPUT else open_stored(path, keys) as stored:
+        for note in stored.notes:
+            complain(f"Warning: {note}")
         if stored.name != path:
             complain(f"The newest backup is {stored.name}")
 
@@ -41,7 +44,7 @@ def snapshot_file(path: str, doing: str, key_file: str = "") -> Iterator[Source]
 
         with closing(parts()) as each:
             whole, is_sealed = peek_seal(each)
-            yield Source(unsealed(stored.name, whole, key_file), None, is_sealed) if is_sealed else Source(whole, stored.size)
+            yield Source(keys.unsealed(stored.name, whole), None, is_sealed) if is_sealed else Source(whole, stored.size)
 
 
 def _standard_input(name: str) -> StoredBackup:

@@ -101,6 +101,8 @@ class Settings:
                 context.load_cert_chain(self.client_cert, self.client_key or None)
         except OSError as error:
             files = ", ".join(filter(None, (self.ca_file, self.ca_path, self.client_cert, self.client_key)))
+            if "\r" in files:
+                raise BadSetting(f"the path {files!r} has a carriage return: save the file that sets it with Unix line ends") from error
             raise BadSetting(f"cannot load the TLS files {files}: {(error.strerror or str(error)).lower()}") from error
         return context
 

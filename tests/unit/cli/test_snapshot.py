@@ -190,3 +190,39 @@ def test_inspect_prints_the_rules_and_no_secret(rostra: Rostra, file: Path) -> N
     assert "\nBinding rule b\n  AuthMethod: sso\n  BindType: role\n  BindName: staff\n" in shown
     found = rostra("snapshot", "inspect", "-rules", "-format=json", str(file)).out
     assert ([each["Name"] for each in json.loads(found)["Rules"]], "s3cret" in shown + found) == (["config", "sso", "b"], False)
+
+
+def test_save_writes_through_a_link_and_into_a_pipe(agent: FakeAgent, rostra: Rostra, file: Path, tmp_path: Path) -> None:
+    agent.answers["GET /v1/snapshot"] = snapshot()
+    file.write_bytes(b"before")
+    os.mkfifo(pipe := tmp_path / "pipe")
+    with open(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:
+        for target in (file, pipe):
+            (link := tmp_path / f"to-{target.name}").symlink_to(target)
+            assert (rostra("snapshot", "save", str(link)).code, link.is_symlink()) == (0, True)
+        assert (file.read_bytes(), reader.read(), pipe.is_fifo()) == (snapshot(), snapshot(), True)
+
+
+@pytest.mark.parametrize("name", ["-", "link"])
+def test_save_puts_nothing_but_the_backup_on_standard_output(
+    agent: FakeAgent, rostra: Rostra, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    agent.answers["GET /v1/snapshot"] = snapshot()
+    monkeypatch.chdir(tmp_path)
+    Path("link").symlink_to("output")
+    with open("output", "w") as output, monkeypatch.context() as patch:
+        patch.setattr(sys, "stdout", output)
+        outcome = rostra("snapshot", "save", "-format=rostra", name)
+    assert (outcome.code, outcome.err, Path("output").read_bytes()) == (0, "Saved and verified snapshot to index 12\n", snapshot())
+
+
+def test_restore_sends_nothing_from_a_place_with_unrelated_clusters(agent: FakeAgent, rostra: Rostra, file: Path) -> None:
+    file.with_name("other.snap").write_bytes(consuls_file((0, NODE)))
+    outcome = rostra("snapshot", "restore", str(file.parent))
+    assert (outcome.code, "2 unrelated clusters" in outcome.err, f"  {file}\n" in outcome.err, agent.requests) == (1, True, True, [])
+
+
+def test_a_file_of_variables_with_windows_line_ends_is_named_as_the_cause(rostra: Rostra, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CONSUL_HTTP_ADDR", "https://127.0.0.1:1\r")
+    monkeypatch.setenv("CONSUL_CACERT", "authority.pem\r")
+    assert "Unix line ends" in rostra("snapshot", "save", "unused.snap").err

@@ -16,7 +16,7 @@ from typing import Final
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.tls.authority import fingerprint
 from rostra.common.admission.folder import AdmissionFolder
-from rostra.common.backup.archive import ArchiveReader, Meta
+from rostra.common.backup.archive import HEAD_BYTES, ArchiveReader, Meta, description_in, without_spacing
 from rostra.common.durable import changing_folder, make_folder
 from rostra.common.model.admission import Heritage
 from rostra.errors import RostraError
@@ -72,6 +72,8 @@ def _store(parts: Iterator[bytes], path: Path) -> Meta:
     reader, due = ArchiveReader(), time.monotonic() + PROGRESS_EVERY_S
     with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
         for data in parts:
+            if not file.tell() and without_spacing(data[:HEAD_BYTES]).startswith(b"{"):
+                raise RostraError("this is JSON, and no backup. cluster.json must be a regular file: every start reads it")
             for _ in reader.feed(data):
                 pass
             file.write(data)
@@ -96,13 +98,8 @@ def _checked(meta: Meta, loaded: Loaded) -> Heritage:
 
 
 def _description(path: Path) -> Meta:
-    """rostra begins a file with it."""
-    reader = ArchiveReader()
     try:
         with path.open("rb") as file:
-            while reader.meta is None and (data := file.read(1 << 12)):
-                for _ in reader.feed(data):
-                    pass
-        return reader.meta or reader.finish()[0]
+            return description_in(iter(lambda: file.read(1 << 12), b""))
     except RostraError as error:
         raise RostraError(f"-init-from: {path}: {error}: start again with an empty data folder") from None

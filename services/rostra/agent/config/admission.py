@@ -25,8 +25,6 @@ from rostra.errors import BadRequest, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
-BACKUP_STARTS: Final = (b"\x1f\x8b", b"age-encryption.org/")
-"""Of gzip, and of a sealed file."""
 NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
 
 
@@ -175,11 +173,13 @@ def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder
 
 def _unless_backup(path: str) -> bytes | None:
     """The content of the file; None for a backup, which a bucket, a folder or a pipe can hold too."""
+    from rostra.common.backup.archive import GZIP_MAGIC, is_sealed  # only -init-from pays for it
+
     if "://" in path or (os.path.exists(path) and not os.path.isfile(path)):
         return None
     with open(path, "rb") as file:
         data = file.read(MAX_BYTES)
-    return None if data.startswith(BACKUP_STARTS) else data
+    return None if data.startswith(GZIP_MAGIC) or is_sealed(data) else data
 
 
 def _text_of(path: Path) -> str:

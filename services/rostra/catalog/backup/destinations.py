@@ -5,6 +5,7 @@ Both classes have the same methods. The name of a file is only visible when the 
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import os
 import tempfile
@@ -94,12 +95,12 @@ class BucketDestination(Bucket):
     def publish(self, draft: IO[bytes], name: str) -> None:
         """Also reads the object back, and removes it if it is not known to equal the draft."""
         draft.seek(0)
-        digest = _sha256(draft)
+        digest = _md5(draft)
         draft.seek(0)
-        self._connect().put_object(Bucket=self._bucket, Key=self._prefix + name, Body=draft)
+        self._connect().put_object(Bucket=self._bucket, Key=self._prefix + name, Body=draft, ContentMD5=digest)
         try:
             with closing(self.read(name)[0]) as stored:
-                if _sha256(stored) != digest:
+                if _md5(stored) != digest:
                     raise OSError("the stored object differs from the file that was sent")
         except Exception:
             with suppress(Exception):
@@ -125,8 +126,9 @@ def _is_elsewhere(draft: IO[bytes], data_dir: Path | None) -> bool:
         return False
 
 
-def _sha256(file: IO[bytes]) -> bytes:
-    digest = hashlib.sha256()
+def _md5(file: IO[bytes]) -> str:
+    """As in the header Content-MD5. It is the one checksum that all stores know, and a bucket that locks objects demands one."""
+    digest = hashlib.md5(usedforsecurity=False)
     while data := file.read(MB):
         digest.update(data)
-    return digest.digest()
+    return base64.b64encode(digest.digest()).decode()

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 
 from rostra.cli.flags import Parser
 from rostra.cli.output import complain, print_json, print_table
+from rostra.cli.snapshot_files import add_key_flag
+from rostra.common.backup.newest import SHORT_ID, Candidate, shown_time
 from rostra.common.backup.sources import list_backups
 from rostra.errors import BadRequest
 
@@ -15,25 +16,36 @@ def run(arguments: Sequence[str]) -> None:
     parser = Parser(
         "snapshot list",
         """
-        Lists the backups in a folder or in s3://BUCKET/PREFIX, the oldest first. These are the files
-        whose names end in .snap or .snap.age. It does not check them: rostra snapshot inspect does.
+        Lists the backups in a folder or in s3://BUCKET/PREFIX, the oldest first. It does not check
+        them: rostra snapshot inspect does. The time and the cluster of a file that was saved by hand
+        are inside it, so a sealed one needs its key.
         """,
         arguments="PLACE",
         arguments_max=1,
     )
     parser.value("format", "How to show them.", default="pretty", choices=("pretty", "json"))
+    add_key_flag(parser)
     options = parser.parse(arguments)
     if not options.arguments or not options.arguments[0]:
         raise BadRequest("Missing PLACE argument")
-    found = list_backups(options.arguments[0])
+    found = list_backups(options.arguments[0], options.key_file)
     if options.format == "json":
-        print_json([{"Time": _time(each.time_s), "Size": each.size, "Sealed": each.is_sealed, "File": each.source} for each in found])
+        print_json([_fields(each) for each in found])
     elif found:
-        rows = [(_time(each.time_s), str(each.size), "yes" if each.is_sealed else "no", each.source) for each in found]
-        print_table([("Time", "Size", "Sealed", "File"), *rows])
+        rows = [
+            (shown_time(each.time_s), _cluster(each) or "unknown", str(each.size), "yes" if each.is_sealed else "no", each.source)
+            for each in found
+        ]
+        print_table([("Time", "Cluster", "Size", "Sealed", "File"), *rows])
     else:
         complain(f"{options.arguments[0]} has no backups")
+    if unread := [each for each in found if each.problem]:
+        complain(f"Where the cluster is unknown, the time may be that of a copy. {unread[-1].source} cannot be read: {unread[-1].problem}")
 
 
-def _time(time_s: int) -> str:
-    return datetime.fromtimestamp(time_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+def _fields(file: Candidate) -> dict[str, object]:
+    return {"Time": shown_time(file.time_s), "Cluster": _cluster(file), "Size": file.size, "Sealed": file.is_sealed, "File": file.source}
+
+
+def _cluster(file: Candidate) -> str:
+    return file.cluster[:SHORT_ID]

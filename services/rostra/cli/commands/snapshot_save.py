@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import tempfile
 from collections import deque
 from collections.abc import Iterator, Sequence
@@ -14,7 +15,7 @@ from rostra.cli.http_api import Api
 from rostra.cli.output import Progress, complain, print_line, reason_of
 from rostra.cli.snapshot_files import add_key_flag
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot, Meta
-from rostra.common.backup.sources import key_path, peek_seal, unsealed
+from rostra.common.backup.sources import Keys, peek_seal
 from rostra.errors import BadRequest, RostraError, Unavailable
 from rostra.version import as_consul
 
@@ -28,7 +29,8 @@ def run(arguments: Sequence[str]) -> None:
         """
         Saves the catalog of the datacenter, as it is at one moment, to a file that rostra and Consul
         can restore. The file is checked before it gets its name, and replaces one that has it. With
-        -stale any server answers, leader or not.
+        -stale any server answers, leader or not. FILE may be - for standard output, a pipe or a
+        device. There only the exit code tells whether the backup is whole.
 
         In a cluster that seals its backups, the server seals this one too. Only with its key can
         the file be checked, or given to Consul.
@@ -46,10 +48,14 @@ def run(arguments: Sequence[str]) -> None:
     options = parser.parse(arguments)
     if not options.arguments:
         raise BadRequest("Missing FILE argument")
-    api, reader = Api(options), ArchiveReader()
-    path = _appended(api, options) if options.append_filename else options.arguments[0]
+    api, reader, keys = Api(options), ArchiveReader(), Keys(options.key_file)
+    path = _appended(api, options) if options.append_filename and options.arguments[0] != "-" else options.arguments[0]
     query = {"format": options.format, **({} if options.plain else {"seal": ""})}
-    with _written_whole(path) as file, Progress("Saving") as progress:
+    is_output = _is_standard_output(path)
+    if is_output and sys.stdout.isatty():
+        raise BadRequest("A snapshot is binary, and has secrets: send standard output to a file or a pipe")
+    say = complain if is_output else print_line
+    with _written(path, is_output=is_output) as file, Progress("Saving") as progress:
 
         def written() -> Iterator[bytes]:
             for chunk in api.stream("/v1/snapshot", "saving snapshot", query):
@@ -58,21 +64,21 @@ def run(arguments: Sequence[str]) -> None:
                 yield chunk
 
         parts, is_sealed = peek_seal(written())
-        if is_sealed and not key_path(options.key_file):
+        if is_sealed and not keys.path:
             meta = None
             deque(parts, maxlen=0)  # an answer that is cut off raises an error
         else:
-            meta = _verified(unsealed("the snapshot", parts, options.key_file) if is_sealed else parts, reader)
+            meta = _verified(keys.unsealed("the snapshot", parts) if is_sealed else parts, reader)
     if meta is None:
-        print_line("Saved sealed snapshot. To verify it, give its key to rostra snapshot inspect -key-file")
+        say("Saved sealed snapshot. To verify it, give its key to rostra snapshot inspect -key-file")
         return
     if options.format == "consul" and not reader.is_consuls_format:
         complain("Warning: Consul cannot restore this file: an agent or a server of version 0.2 gave it rostra's own format")
-    print_line(f"Saved and verified snapshot to index {meta.index}")
+    say(f"Saved and verified snapshot to index {meta.index}")
     if is_sealed:
-        print_line("It is sealed")
+        say("It is sealed")
     elif options.plain:
-        print_line(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
+        say(f"It is not sealed, and {'has' if meta.heritage else 'does not have'} the authority's key and the gossip keys")
 
 
 def _verified(parts: Iterator[bytes], reader: ArchiveReader) -> Meta:
@@ -98,25 +104,44 @@ def _appended(api: Api, options: Namespace) -> str:
     return "-".join([stem, *(str(facts[word]).replace(os.sep, "_") for word in APPENDED if word in words)]) + ending
 
 
+def _is_standard_output(path: str) -> bool:
+    """Also true for a link such as ``/dev/stdout``."""
+    with suppress(OSError, ValueError):
+        return path == "-" or (os.path.islink(path) and os.path.samestat(os.stat(path), os.fstat(sys.stdout.fileno())))
+    return False
+
+
 @contextmanager
-def _written_whole(path: str) -> Iterator[IO[bytes]]:
-    """A file that gets its name once everything is on disk; on an error nothing is left."""
-    folder, name = os.path.split(path)
-    scratch = ""
+def _written(path: str, *, is_output: bool) -> Iterator[IO[bytes]]:
+    """What is no regular file is written to, and never replaced."""
     try:
-        with tempfile.NamedTemporaryFile(dir=folder or ".", prefix=f".{name}.", delete=False) as file:
-            scratch = file.name
-            yield file
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(scratch, path)
-        scratch = ""
+        if is_output:
+            yield sys.stdout.buffer
+            sys.stdout.buffer.flush()
+        else:
+            with open(path, "wb") if os.path.exists(path) and not os.path.isfile(path) else _replaced(os.path.realpath(path)) as file:
+                yield file
     except BadSnapshot as error:
         raise Unavailable(f"Error verifying snapshot: {error}") from None
     except RostraError:
         raise
     except OSError as error:
         raise Unavailable(f"Error saving snapshot: {path}: {reason_of(error)}") from None
+
+
+@contextmanager
+def _replaced(path: str) -> Iterator[IO[bytes]]:
+    """A file that gets its name once everything is on disk; on an error nothing is left."""
+    folder, name = os.path.split(path)
+    scratch = ""
+    try:
+        with tempfile.NamedTemporaryFile(dir=folder, prefix=f".{name}.", delete=False) as file:
+            scratch = file.name
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        os.replace(scratch, path)
+        scratch = ""
     finally:
         if scratch:
             with suppress(OSError):

@@ -44,6 +44,10 @@ SMALL_BYTES: Final = 4 << 20
 
 GZIP_MAGIC: Final = b"\x1f\x8b"
 SEALED_MAGIC: Final = b"age-encryption.org/"
+ARMOR_BEGIN: Final = b"-----BEGINAGEENCRYPTEDFILE-----"
+"""The first line of a sealed file in ASCII (``age -a``), after ``without_spacing``."""
+HEAD_BYTES: Final = 128
+"""The start of a file that tells what it is."""
 
 _BLOCK: Final = tarfile.BLOCKSIZE
 _GZIP: Final = 16 + zlib.MAX_WBITS
@@ -210,14 +214,14 @@ class ArchiveReader:
 
     def feed(self, data: bytes) -> Iterator[bytes]:
         """Yields the parts of the state in ``data``, in small pieces, which may be empty. The caller must iterate to the end."""
-        self._head += data[: len(SEALED_MAGIC) - len(self._head)]
+        self._head += data[: HEAD_BYTES - len(self._head)]
         while data:
             if self._inflater.eof:
                 raise BadSnapshot("the snapshot has bytes after its end")
             try:
                 self._buffer += self._inflater.decompress(data, INFLATED_AT_ONCE)
             except zlib.error:
-                if SEALED_MAGIC.startswith(self._head):
+                if SEALED_MAGIC.startswith(self._head) or is_sealed(self._head):
                     raise BadSnapshot(
                         "the snapshot is sealed, and servers cannot open it: use rostra snapshot restore -key-file KEY FILE"
                     ) from None
@@ -341,6 +345,16 @@ class ArchiveReader:
                 raise BadSnapshot(f"the snapshot is damaged: {name} has changed (its SHA-256 differs)")
         if len(written) != len(members):
             raise BadSnapshot(f"the snapshot is damaged: {SUMS} lists other files")
+
+
+def is_sealed(head: bytes) -> bool:
+    """Whether a file that begins with these ``HEAD_BYTES`` is sealed."""
+    return head.startswith(SEALED_MAGIC) or without_spacing(head[:HEAD_BYTES]).startswith(ARMOR_BEGIN)
+
+
+def without_spacing(text: bytes) -> bytes:
+    """ASCII text without white space, and without what UTF-16 and byte-order marks add."""
+    return text.translate(None, b" \t\r\n\0\xff\xfe\xef\xbb\xbf")
 
 
 def description_in(parts: Iterable[bytes]) -> Meta:

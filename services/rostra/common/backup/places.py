@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import logging
 import os
-from contextlib import suppress
+from collections.abc import Generator
+from contextlib import closing, suppress
 from pathlib import Path
-from typing import IO, Any, NamedTuple
+from typing import IO, Any, Final, NamedTuple
 
 from rostra.common.aws import configured_region
+
+START_BYTES: Final = 72 * 1024
+"""The description of a backup is within so many bytes, unless the file is armored. Of a sealed file, they hold the first chunk."""
+CONNECTIONS: Final = 16
+"""Requests that a bucket gets at the same time."""
+_CHECKSUM_OPTIONS: Final = ("request_checksum_calculation", "response_checksum_validation")
 
 
 class Stored(NamedTuple):
@@ -41,6 +48,12 @@ class Folder:
         file = (self._path / name).open("rb")
         return file, os.fstat(file.fileno()).st_size
 
+    def start_of(self, file: Stored) -> Generator[bytes]:
+        """The parts of the file, for a caller that needs only the first ones."""
+        with (self._path / file.name).open("rb") as opened:
+            while data := opened.read(START_BYTES):
+                yield data
+
 
 class Bucket:
     """As ``Folder``. botocore takes keys and endpoint from the environment, the files in ``~/.aws``, the task or the instance."""
@@ -68,6 +81,13 @@ class Bucket:
         answer = self._connect().get_object(Bucket=self._bucket, Key=self._prefix + name)
         return answer["Body"], answer["ContentLength"]
 
+    def start_of(self, file: Stored) -> Generator[bytes]:
+        """Several threads may call it, after ``files``."""
+        for start in range(0, file.size, START_BYTES):
+            part = f"bytes={start}-{start + START_BYTES - 1}"
+            with closing(self._client.get_object(Bucket=self._bucket, Key=self._prefix + file.name, Range=part)["Body"]) as body:
+                yield body.read()
+
     def _connect(self) -> Any:
         """The client. It is kept until the files in ``~/.aws`` change: a session is 15 MB in cycles, which an agent collects late."""
         from botocore.config import Config
@@ -83,7 +103,11 @@ class Bucket:
         if self._client is None:
             if self._session.get_credentials() is None:  # a client would never look for them again
                 raise NoCredentialsError
-            config = Config(connect_timeout=5, read_timeout=60, retries={"total_max_attempts": 2})
+            # From version 1.36 on, botocore sends checksums in a trailer (aws-chunked), which many stores refuse.
+            plain = {name: "when_required" for name in _CHECKSUM_OPTIONS if name in Config.OPTION_DEFAULTS}
+            config = Config(
+                connect_timeout=5, read_timeout=60, retries={"total_max_attempts": 2}, max_pool_connections=CONNECTIONS, **plain
+            )
             self._client = self._session.create_client("s3", configured_region(self._session), config=config)
         return self._client
 

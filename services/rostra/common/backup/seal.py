@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from rostra.common.backup import bech32
-from rostra.common.backup.archive import SEALED_MAGIC, BadSnapshot
+from rostra.common.backup.archive import ARMOR_BEGIN, SEALED_MAGIC, BadSnapshot, without_spacing
 from rostra.errors import BadRequest
 
 CHUNK_BYTES: Final = 64 * 1024
@@ -36,6 +36,8 @@ _PRIVATE: Final = "age-secret-key-"
 _VERSION: Final = SEALED_MAGIC + b"v1"
 _STANZA: Final = re.compile(rb"->((?: [!-~]+)+)\n((?:[A-Za-z0-9+/]{64}\n)*[A-Za-z0-9+/]{0,63})\n")
 _HEADER_END: Final = re.compile(rb"\n--- ([A-Za-z0-9+/]{43})\n.{%d}" % NONCE_BYTES, re.DOTALL)
+_ARMOR_END: Final = b"-----ENDAGEENCRYPTEDFILE-----"
+_OTHER_KEY: Final = re.compile(r"AGE-(SECRET-KEY-PQ|PLUGIN-[A-Z0-9._+-]+)-1", re.IGNORECASE)
 _DAMAGED_HEADER: Final = "the sealed snapshot is damaged or cut off: its header cannot be read"
 
 
@@ -65,15 +67,21 @@ def public_key(recipient: str) -> X25519PublicKey:
 
 
 def private_keys(text: str) -> list[X25519PrivateKey]:
-    """The keys in the text of a key file. Raises ``ValueError`` if it has none, or a line that is no key and no comment."""
+    """The keys in the text of a key file. Keys of age's other types are skipped. Raises ``ValueError`` if it has none, or a line that is
+    no key and no comment."""
     keys = []
     for number, line in enumerate(map(str.strip, text.splitlines()), 1):
-        if line and not line.startswith("#"):
+        if line and not line.startswith("#") and not _OTHER_KEY.match(line):
             if (data := bech32.decode(_PRIVATE, line, KEY_BYTES)) is None:
                 raise ValueError(f"line {number} is damaged, or is no key that begins with AGE-SECRET-KEY-1")
             keys.append(X25519PrivateKey.from_private_bytes(data))
     if not keys:
-        raise ValueError("it has no key")
+        hint = (
+            " that rostra can use, only post-quantum ones or those of a plugin: open the backup with age -d"
+            if _OTHER_KEY.search(text)
+            else ""
+        )
+        raise ValueError(f"it has no key{hint}")
     return keys
 
 
@@ -142,7 +150,7 @@ def seal(pieces: Iterable[bytes], recipient: str) -> Iterator[bytes]:
 
 def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterator[bytes]:
     """The plain file. The call reads the header, and raises ``WrongKey`` or ``BadSnapshot``. The iterator raises ``BadSnapshot``."""
-    rest, held = iter(pieces), b""
+    rest, held = _without_armor(iter(pieces)), b""
     while (end := _HEADER_END.search(held, 0, MAX_HEADER_BYTES)) is None:
         if len(held) >= MAX_HEADER_BYTES or (piece := next(rest, None)) is None:
             raise BadSnapshot(_DAMAGED_HEADER)
@@ -160,6 +168,30 @@ def unseal(pieces: Iterable[bytes], keys: Sequence[X25519PrivateKey]) -> Iterato
             yield last
 
     return plain()
+
+
+def _without_armor(pieces: Iterator[bytes]) -> Iterator[bytes]:
+    """The binary form of a file in either form. The armor is base64 between two lines. The seal detects any change of the content."""
+    first = next(filter(None, pieces), b"")
+    if SEALED_MAGIC.startswith(first[:1]):
+        yield from chain([first], pieces)
+        return
+    held, has_begun = b"", False
+    for piece in chain([first], pieces):
+        held += without_spacing(piece)
+        if not has_begun and held.startswith(ARMOR_BEGIN):
+            held, has_begun = held.removeprefix(ARMOR_BEGIN), True
+        if has_begun:
+            size = len(held.partition(b"-")[0]) // 4 * 4
+            try:
+                data, held = base64.b64decode(held[:size], validate=True), held[size:]
+            except ValueError:
+                break
+            yield data
+        if len(held) > len(ARMOR_BEGIN):
+            break
+    if not has_begun or held != _ARMOR_END:
+        raise BadSnapshot("the sealed snapshot is damaged or cut off: its ASCII armor cannot be read")
 
 
 class _Chunks:

@@ -3,62 +3,71 @@ damaged seal."""
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import stat
+import threading
 import time
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from functools import partial
 from importlib.util import find_spec
 from itertools import chain
 from pathlib import Path
-from typing import IO, Final, NamedTuple
+from typing import IO, TYPE_CHECKING, Final, NamedTuple
 
-from rostra.common.backup.archive import SEALED_MAGIC
-from rostra.common.backup.places import Bucket, Folder, Stored
+from rostra.common.backup import archive
+from rostra.common.backup.archive import BadSnapshot, description_in
+from rostra.common.backup.newest import Candidate, choose, saved_s
+from rostra.common.backup.places import CONNECTIONS, Bucket, Folder, Stored
 from rostra.common.backup.schedule import ENDING, SEALED_ENDING, bucket_and_prefix, prefix_and_time
+from rostra.common.text_files import as_utf8
 from rostra.errors import BadRequest, RostraError
+
+if TYPE_CHECKING:
+    from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+log = logging.getLogger("rostra.agent")
 
 KEY_VARIABLE: Final = "ROSTRA_BACKUP_KEY_FILE"
 PART_BYTES: Final = 128 * 1024
 MAX_KEY_FILE_BYTES: Final = 1 << 20
 AHEAD_S: Final = 86400
 """A backup whose time is further ahead than this is from a wrong clock."""
-_DATACENTER: Final = re.compile(r"(.+?)-[0-9a-f]{8}-")
+MAX_SERVERS: Final = 32
+"""Of each cluster, the files of so many servers are opened: those that have saved last."""
+_CLUSTER: Final = re.compile(r".+?-([0-9a-f]{8})-")
 
 
 class StoredBackup(NamedTuple):
-    """A file as it is stored. A pipe has no ``size``."""
+    """A file as it is stored. A pipe has no ``size``. ``notes`` name the files of the place that were passed over."""
 
     name: str
     parts: Iterator[bytes]
     size: int | None
-
-
-class Listed(NamedTuple):
-    """A backup in a place. ``source`` is its path or URL."""
-
-    source: str
-    time_s: int
-    size: int
-    is_sealed: bool
+    notes: Sequence[str] = ()
 
 
 @contextmanager
 def open_backup(source: str, key_file: str = "") -> Iterator[tuple[str, Iterator[bytes]]]:
-    """The path or URL of the backup, and the parts of the plain file. See ``open_stored`` and ``unsealed``."""
-    with open_stored(source) as stored:
+    """The path or URL of the backup from which a cluster can begin, and the parts of the plain file. Logs what is passed over."""
+    keys = Keys(key_file)
+    with open_stored(source, keys, needs_secrets=True) as stored:
+        for note in stored.notes:
+            log.warning("a backup is passed over", extra={"reason": note})
         parts, is_sealed = peek_seal(stored.parts)
-        yield stored.name, unsealed(stored.name, parts, key_file) if is_sealed else parts
+        yield stored.name, keys.unsealed(stored.name, parts) if is_sealed else parts
 
 
 @contextmanager
-def open_stored(source: str) -> Iterator[StoredBackup]:
-    """``source`` is a path or ``s3://BUCKET/KEY``. A folder or a prefix stands for its newest backup."""
+def open_stored(source: str, keys: Keys, *, needs_secrets: bool = False) -> Iterator[StoredBackup]:
+    """``source`` is a path or ``s3://BUCKET/KEY``. A folder or a prefix stands for its newest backup (``newest.choose``)."""
     with _explained(f"Error opening snapshot file: open {source}"):
-        source, file, size = _open(source)
+        source, notes, file, size = _open(source, keys, needs_secrets=needs_secrets)
     with closing(file):
-        yield StoredBackup(source, parts_of(file, source), size)
+        yield StoredBackup(source, parts_of(file, source), size, notes)
 
 
 def parts_of(file: IO[bytes], name: str) -> Iterator[bytes]:
@@ -79,9 +88,9 @@ def size_of(file: IO[bytes]) -> int | None:
 def peek_seal(parts: Iterator[bytes]) -> tuple[Iterator[bytes], bool]:
     """All the parts again, and whether the file is sealed."""
     head = b""
-    while len(head) < len(SEALED_MAGIC) and (part := next(parts, None)) is not None:
+    while len(head) < archive.HEAD_BYTES and (part := next(parts, None)) is not None:
         head += part
-    return chain([head] if head else [], parts), head.startswith(SEALED_MAGIC)
+    return chain([head] if head else [], parts), archive.is_sealed(head)
 
 
 def key_path(key_file: str) -> str:
@@ -89,44 +98,80 @@ def key_path(key_file: str) -> str:
     return key_file or os.environ.get(KEY_VARIABLE, "")
 
 
-def unsealed(name: str, parts: Iterator[bytes], key_file: str) -> Iterator[bytes]:
-    """The plain file in a sealed one. The call itself finds a missing or wrong key."""
-    from rostra.common.backup.seal import WrongKey, private_keys, recipient_of, unseal  # only a sealed file pays for it
+def read_keys(key_file: str) -> list[X25519PrivateKey]:
+    """The keys in a file of any usual encoding."""
+    from rostra.common.backup.seal import private_keys  # only a sealed file pays for it
 
-    if not (key_file := key_path(key_file)):
-        raise BadRequest(f"{name} is sealed: name the file with its key by -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
     if "AGE-SECRET-KEY-" in key_file.upper():
         raise BadRequest("Error reading the backup key: expected the path of a file, not the key itself")
-    with _explained(f"Error reading the backup key {key_file}"), open(key_file, errors="replace") as file:
-        keys = private_keys(file.read(MAX_KEY_FILE_BYTES))
-    try:
-        return unseal(parts, keys)
-    except WrongKey:
-        raise WrongKey(f"{name} was sealed to another key: {key_file} has only {', '.join(map(recipient_of, keys))}") from None
+    with _explained(f"Error reading the backup key {key_file}"), open(key_file, "rb") as file:
+        return private_keys(as_utf8(file.read(MAX_KEY_FILE_BYTES)).decode("utf-8-sig", errors="replace"))
 
 
-def list_backups(source: str) -> list[Listed]:
-    """The backups in a folder or below ``s3://BUCKET/PREFIX``, the oldest first."""
+class Keys:
+    """The keys of ``key_path(key_file)``. The file is read when it is first needed, and only once: it may be a pipe."""
+
+    def __init__(self, key_file: str) -> None:
+        self.path = key_path(key_file)
+        self._keys: list[X25519PrivateKey] = []
+        self._lock = threading.Lock()
+
+    def load(self) -> list[X25519PrivateKey]:
+        """Empty without a file."""
+        with self._lock:
+            if self.path and not self._keys:
+                self._keys = read_keys(self.path)
+            return self._keys
+
+    def unsealed(self, name: str, parts: Iterator[bytes]) -> Iterator[bytes]:
+        """The plain file in a sealed one. The call itself finds a missing or wrong key."""
+        from rostra.common.backup.seal import WrongKey, recipient_of, unseal
+
+        if not (keys := self.load()):
+            raise WrongKey(f"{name} is sealed: name the file with its key by -key-file (for an agent: -backup-key-file) or {KEY_VARIABLE}")
+        try:
+            return unseal(parts, keys)
+        except WrongKey:
+            raise WrongKey(f"{name} was sealed to another key: {self.path} has only {', '.join(map(recipient_of, keys))}") from None
+
+
+def list_backups(source: str, key_file: str = "") -> list[Candidate]:
+    """The backups in a folder or below ``s3://BUCKET/PREFIX``, the oldest first. Only files whose names say nothing are opened."""
     with _explained(f"Error listing {source}"):
         place = _bucket(source) or Folder(Path(source))
-        return [Listed(place.where(each.name), each.time_s, each.size, _is_sealed(place, each.name)) for each in _backups(place)]
+        files = _visible(place)
+        found = [named for each in files if (named := _by_name(place, each))]
+        found += _described(place, [each for each in files if not _by_name(place, each)], Keys(key_file))
+        return sorted(found, key=lambda each: (each.time_s, each.meta.index if each.meta else 0, each.source))
 
 
-def _open(source: str) -> tuple[str, IO[bytes], int | None]:
+def _open(source: str, keys: Keys, *, needs_secrets: bool) -> tuple[str, Sequence[str], IO[bytes], int | None]:
+    """The name, the notes about other files, the open file and its size."""
     place: Bucket | Folder
     if (bucket := _bucket(source)) is not None:
         prefix, _, name = source.rpartition("/")
-        place, found = bucket, [] if source.endswith((ENDING, SEALED_ENDING)) else _backups(bucket)
-        if not found and name and (above := _bucket(prefix) if prefix != "s3:/" else None) is not None:
-            return source, *above.read(name)
+        above = _bucket(prefix) if name and prefix != "s3:/" else None
+        try:
+            place, files = bucket, [] if above and source.endswith((ENDING, SEALED_ENDING)) else _visible(bucket)
+        except Exception as refusal:
+            if above is None or not hasattr(refusal, "response"):
+                raise
+            try:
+                return source, (), *above.read(name)  # an object needs only the right to get it
+            except Exception:
+                raise refusal from None
+        if not files and above is not None:
+            return source, (), *above.read(name)
     elif os.path.isdir(source):
         place = Folder(Path(source))
-        found = _backups(place)
+        files = _visible(place)
     else:
         file = open(source, "rb")  # noqa: SIM115 (the caller closes it)
-        return source, file, size_of(file)
-    name = _newest(found)
-    return place.where(name), *place.read(name)
+        return source, (), file, size_of(file)
+    if not (candidates := _described(place, _worth_opening(files), keys)):
+        raise ValueError("it has no file that is a backup")
+    chosen, notes = choose(candidates, time.time(), has_key=bool(keys.path), needs_secrets=needs_secrets)
+    return chosen.source, notes, *place.read(chosen.source.rpartition("/" if bucket else os.sep)[2])
 
 
 def _bucket(source: str) -> Bucket | None:
@@ -137,29 +182,68 @@ def _bucket(source: str) -> Bucket | None:
     return Bucket(*parts)
 
 
-def _backups(place: Folder | Bucket) -> list[Stored]:
-    """The oldest first. The time in a name counts, because a copy has a later one."""
-    files = (each for each in place.files() if each.name.endswith((ENDING, SEALED_ENDING)))
-    dated = (each._replace(time_s=named[1]) if (named := prefix_and_time(each.name)) else each for each in files)
-    return sorted(dated, key=lambda each: (each.time_s, each.name))
+def _visible(place: Folder | Bucket) -> list[Stored]:
+    """A file that is still being written has a hidden name."""
+    return [each for each in place.files() if each.name and not each.name.startswith(".")]
 
 
-def _newest(backups: list[Stored]) -> str:
-    """Scheduled backups come first, because the time of another file may be that of a copy."""
-    if not backups:
-        raise ValueError(f"it has no file whose name ends in {ENDING} or {SEALED_ENDING}")
-    scheduled = [each for each in backups if prefix_and_time(each.name)]
-    if len(datacenters := {found[1] for each in scheduled if (found := _DATACENTER.match(each.name))}) > 1:
-        raise ValueError(f"it has backups of {' and '.join(sorted(datacenters))}: name one of the files that rostra snapshot list shows")
-    latest_s = time.time() + AHEAD_S
-    return max(scheduled or backups, key=lambda each: (each.time_s <= latest_s, each.time_s)).name
+def _scheduled(name: str) -> tuple[str, str, int] | None:
+    """The cluster, the prefix of the server and the time in the name of a scheduled backup."""
+    return (found[1], *named) if (named := prefix_and_time(name)) and (found := _CLUSTER.match(named[0])) else None
 
 
-def _is_sealed(place: Folder | Bucket, name: str) -> bool:
-    if prefix_and_time(name):
-        return name.endswith(SEALED_ENDING)
-    with closing(place.read(name)[0]) as file:
-        return file.read(len(SEALED_MAGIC)) == SEALED_MAGIC
+def _by_name(place: Folder | Bucket, file: Stored) -> Candidate | None:
+    """What the name of a scheduled backup says; None for any other file."""
+    if (named := _scheduled(file.name)) is None:
+        return None
+    return Candidate(place.where(file.name), file.size, named[2], file.name.endswith(SEALED_ENDING), named[0])
+
+
+def _worth_opening(files: Sequence[Stored]) -> list[Stored]:
+    """All files whose names say nothing, and the last scheduled one of each server. One from a wrong clock does not hide the others."""
+    now_s, others = time.time(), []
+    last: defaultdict[str, dict[tuple[str, bool, bool], tuple[int, Stored]]] = defaultdict(dict)
+    for each in files:
+        if (named := _scheduled(each.name)) is None:
+            others.append(each)
+        else:
+            cluster, server, time_s = named
+            key = server, time_s > now_s, time_s > now_s + AHEAD_S
+            last[cluster][key] = max(last[cluster].get(key, (time_s, each)), (time_s, each))
+    return others + [each for servers in last.values() for _, each in sorted(servers.values())[-MAX_SERVERS:]]
+
+
+def _described(place: Folder | Bucket, files: Sequence[Stored], keys: Keys) -> list[Candidate]:
+    """Reads the start of each file. Leaves out those that are no backups."""
+    describe = partial(_describe, place, keys)
+    if isinstance(place, Folder):
+        return list(filter(None, map(describe, files)))
+    from concurrent.futures import ThreadPoolExecutor  # only a bucket pays for it
+
+    with ThreadPoolExecutor(CONNECTIONS, "backup") as pool:
+        return list(filter(None, pool.map(describe, files)))
+
+
+def _describe(place: Folder | Bucket, keys: Keys, file: Stored) -> Candidate | None:
+    found = _by_name(place, file) or Candidate(place.where(file.name), file.size, file.time_s, is_sealed=False)
+    with closing(place.start_of(file)) as start:
+        try:
+            parts, is_sealed = peek_seal(start)
+        except Exception as error:  # also those of botocore
+            return found._replace(problem=_reason(error)) if file.name.endswith((ENDING, SEALED_ENDING)) else None
+        found = found._replace(is_sealed=is_sealed)
+        if is_sealed:
+            keys.load()  # a bad key file is no problem of this backup
+        try:
+            meta = description_in(keys.unsealed("it", parts) if is_sealed else parts)
+        except Exception as error:
+            is_other = isinstance(error, BadSnapshot) and not file.name.endswith((ENDING, SEALED_ENDING))
+            return None if is_other else found._replace(problem=_reason(error))
+    return found._replace(meta=meta, time_s=found.time_s if found.named_cluster else int(saved_s(meta)) or found.time_s)
+
+
+def _reason(error: Exception) -> str:
+    return error.strerror.lower() if isinstance(error, OSError) and error.strerror else str(error) or repr(error)
 
 
 @contextmanager
@@ -169,5 +253,4 @@ def _explained(doing: str) -> Iterator[None]:
     except RostraError:
         raise
     except Exception as error:  # botocore and urllib3 have no common base
-        reason = error.strerror.lower() if isinstance(error, OSError) and error.strerror else str(error) or repr(error)
-        raise BadRequest(f"{doing}: {reason}") from None
+        raise BadRequest(f"{doing}: {_reason(error)}") from None

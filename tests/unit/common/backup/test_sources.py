@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import base64
+
 import pytest
 
 from rostra.common.backup.archive import ArchiveReader, BadSnapshot
 from rostra.common.backup.seal import new_key, private_keys, public_key, seal, unseal
-from rostra.common.backup.sources import KEY_VARIABLE, list_backups, open_backup
+from rostra.common.backup.sources import KEY_VARIABLE, open_backup
 from rostra.errors import BadRequest
 
 KEY, RECIPIENT = new_key()
 SEALED = b"".join(seal([b"plain"], RECIPIENT))
+ARMORED = f"-----BEGIN AGE ENCRYPTED FILE-----\n{base64.encodebytes(SEALED).decode()}-----END AGE ENCRYPTED FILE-----\n"
 
 
 def read(source, key_file=""):
@@ -60,16 +63,22 @@ def test_a_server_says_that_it_cannot_open_a_sealed_file():
         list(ArchiveReader().feed(SEALED))
 
 
-def test_a_folder_stands_for_its_newest_backup(tmp_path):
-    with pytest.raises(BadRequest, match="has no file"):
-        read(tmp_path)
-    (tmp_path / "copied.snap").write_bytes(SEALED)
-    names = ["dc1-ffffffff-z-20200101T000000Z.snap.age", "dc1-00000000-a-20200102T000000Z.snap", "dc1-00000000-a-29990101T000000Z.snap"]
-    for name in (*names, ".dc1-00000000-a-draft", "notes"):
-        (tmp_path / name).write_text(name)
-    assert read(tmp_path) == (str(tmp_path / names[1]), names[1].encode())
-    listed = [(each.source.rpartition("/")[2], each.is_sealed) for each in list_backups(str(tmp_path))]
-    assert listed == [(names[0], True), (names[1], False), ("copied.snap", True), (names[2], False)]
-    (tmp_path / "dc-2-00000000-a-20200101T000000Z.snap").touch()
-    with pytest.raises(BadRequest, match="backups of dc-2 and dc1"):
-        read(tmp_path)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "latin-1"])
+def test_a_key_and_an_armored_file_are_read_as_people_keep_them(tmp_path, encoding):
+    file, key = tmp_path / "file", tmp_path / "key"
+    key.write_text(f"# für Notfälle\nAGE-SECRET-KEY-PQ-1ABC\nAGE-PLUGIN-YUBIKEY-1ABC\n{KEY}", encoding, newline="\r\n")
+    file.write_text(f"\n{ARMORED}", encoding, newline="\r\n")
+    assert read(file, key) == (str(file), b"plain")
+
+
+def test_a_file_with_only_other_keys_says_so():
+    with pytest.raises(ValueError, match="post-quantum"):
+        private_keys("AGE-SECRET-KEY-PQ-1ABC")
+
+
+def test_an_armored_file_that_is_cut_or_goes_on_is_refused():
+    keys, file = private_keys(KEY), ARMORED.strip().encode()
+    assert b"".join(unseal([bytes([each]) for each in file], keys)) == b"plain"
+    for damaged in (*(file[:place] for place in range(len(file))), file + b"x", file.replace(b"\n", b"\n!", 2)):
+        with pytest.raises(BadSnapshot):
+            list(unseal([damaged], keys))

@@ -1,0 +1,138 @@
+"""Decides which file a place stands for (docs/design/catalog.md#the-newest-backup). Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+
+from rostra.common.backup.archive import CONSUL, Meta
+from rostra.common.backup.records import shown
+
+SHORT_ID: Final = 8
+"""The characters of a cluster's ID that the name of a scheduled backup has."""
+MAX_NOTES: Final = 5
+
+
+class Candidate(NamedTuple):
+    """A file that may be a backup."""
+
+    source: str
+    """Its path or URL."""
+    size: int
+    time_s: int
+    """From its name, or else from its description. Without both it is the time of the last write, so the backup is not newer than this."""
+    is_sealed: bool
+    named_cluster: str = ""
+    """The start of the cluster's ID, if the name has it."""
+    meta: Meta | None = None
+    problem: str = ""
+    """Why the description cannot be read."""
+
+    @property
+    def cluster(self) -> str:
+        """Empty if it is unknown."""
+        return self.named_cluster if self.meta is None else self.meta.cluster or CONSUL
+
+
+class Choice(NamedTuple):
+    """``notes`` say which files were passed over, and why."""
+
+    file: Candidate
+    notes: Sequence[str]
+
+
+def choose(files: Sequence[Candidate], now_s: float, *, has_key: bool, needs_secrets: bool = False) -> Choice:
+    """The newest of the files, which must not be empty. With ``needs_secrets``, one that has the CA comes first. Raises ``ValueError`` if
+    only the operator can decide."""
+    clusters = _by_cluster(files)
+    strays = clusters.pop("", [])
+    lasting = [own for own in clusters.values() if not any(_continues(other, own) for other in clusters.values() if other is not own)]
+    if len(lasting or clusters) > 1:
+        newest = [_newest(own) for own in lasting or clusters.values()]
+        raise ValueError(f"it has backups of {len(newest)} unrelated clusters. Name one of these files:{_table(newest)}")
+    own = next(iter(lasting), strays)
+    chosen = _newest(own)
+    if chosen.meta is None:
+        return Choice(chosen, ())  # opening it gives the error
+    notes = _check_unread(chosen, [each for each in (*own, *strays) if each.meta is None], own, now_s, has_key=has_key)
+    for rival in own:
+        if saved_s(rival.meta) > saved_s(chosen.meta) and _index(rival) < _index(chosen):
+            if saved_s(rival.meta) <= now_s:
+                raise ValueError(
+                    f"a log or a clock was set back, so the later backup has the lower index. Name one:{_table([chosen, rival])}"
+                )
+            notes.append(f"{rival.source} is passed over: its time is in the future, and its index is lower")
+    if needs_secrets and not chosen.meta.heritage and (usable := [each for each in own if each.meta and each.meta.heritage]):
+        notes.insert(0, f"{chosen.source} is newer, but is passed over: it lacks the key of the CA, so no cluster can begin from it")
+        chosen = _newest(usable)
+    further = [f"{len(notes) - MAX_NOTES} further files are passed over"] if len(notes) > MAX_NOTES else []
+    return Choice(chosen, [*notes[:MAX_NOTES], *further])
+
+
+def saved_s(meta: Meta | None) -> float:
+    """The Unix time of the state in a backup; 0: unknown. Consul has it only at the end of the ID, in milliseconds."""
+    try:
+        time_s = 0.0 if meta is None else datetime.fromisoformat(meta.time).timestamp() if meta.time else int(meta.id.split("-")[2]) / 1000
+        datetime.fromtimestamp(time_s, UTC)
+    except (ValueError, IndexError, OverflowError, OSError):
+        return 0.0
+    return time_s
+
+
+def shown_time(time_s: int) -> str:
+    """In the format of RFC 3339."""
+    return datetime.fromtimestamp(time_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def _by_cluster(files: Sequence[Candidate]) -> dict[str, list[Candidate]]:
+    whole_ids = {each.cluster[:SHORT_ID]: each.cluster for each in files if each.meta is not None}
+    clusters = defaultdict(list)
+    for each in files:
+        clusters[each.cluster if each.meta is not None else whole_ids.get(each.cluster, each.cluster)].append(each)
+    return clusters
+
+
+def _newest(files: Sequence[Candidate]) -> Candidate:
+    """Within a cluster, the log index decides: it needs no clock."""
+    return max(files, key=lambda each: (_index(each), bool(each.meta and each.meta.heritage), each.time_s, each.source))
+
+
+def _index(file: Candidate) -> int:
+    return -1 if file.meta is None else file.meta.index
+
+
+def _continues(later: Sequence[Candidate], earlier: Sequence[Candidate]) -> bool:
+    """Whether one cluster was restored from the other, in the same datacenter. A cluster that has gone on saving was only copied."""
+    heir, last = _newest(later), _newest(earlier)
+    if heir.meta is None:
+        return False
+    if last.meta is None:
+        return any(each.startswith(last.cluster) for each in heir.meta.lineage[:-1]) and last.time_s <= heir.time_s
+    is_here = last.meta.datacenter in ("", heir.meta.datacenter)
+    return is_here and last.cluster in heir.meta.lineage[:-1] and saved_s(last.meta) <= saved_s(heir.meta)
+
+
+def _check_unread(chosen: Candidate, unread: Sequence[Candidate], own: Sequence[Candidate], now_s: float, *, has_key: bool) -> list[str]:
+    """Raises ``ValueError`` for a file that may be the right one. Returns notes about the others, except those that are surely older."""
+    known_s = max((each.time_s for each in own if each.meta is not None and each.time_s <= now_s), default=chosen.time_s)
+    notes = []
+    for each in sorted(unread, key=lambda file: -file.time_s):
+        if each.time_s > max(known_s, chosen.time_s) or (each.is_sealed and not has_key and not each.cluster):
+            raise ValueError(
+                f"{each.source} may be the newest backup, but cannot be read: {each.problem}. "
+                f"The newest one that can be read is this; name it to take it:{_table([chosen])}"
+            )
+        if not each.cluster or each.time_s >= known_s:
+            notes.append(f"{each.source} is passed over: it is not newer, and cannot be read: {each.problem}")
+    return notes
+
+
+def _table(files: Sequence[Candidate]) -> str:
+    """One line for each file, the oldest first. It ends with the name, which can be given to a command."""
+    lines = []
+    for each in sorted(files, key=lambda file: file.time_s):
+        facts = each.problem if each.meta is None else f"datacenter {shown(each.meta.datacenter) or 'unknown'}, index {each.meta.index}"
+        lines.append(f"\n  {shown_time(each.time_s)}  cluster {shown(each.cluster[:SHORT_ID])} ({facts}, {each.size} bytes)  {each.source}")
+    return "".join(lines)

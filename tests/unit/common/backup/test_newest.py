@@ -1,0 +1,147 @@
+"""Which file a place stands for."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+from msgspec import UNSET
+
+from rostra.common.backup.archive import ArchiveWriter, Meta
+from rostra.common.backup.newest import shown_time
+from rostra.common.backup.places import Folder
+from rostra.common.backup.schedule import file_name
+from rostra.common.backup.seal import new_key, seal
+from rostra.common.backup.sources import KEY_VARIABLE, Keys, list_backups, open_stored
+from rostra.common.model.admission import Heritage
+from rostra.errors import BadRequest
+
+A, B, C = (f"{letter * 8}-0000-4000-8000-000000000000" for letter in "abc")
+START_S, FUTURE_S = 1_700_000_000, 5_000_000_000
+KEY, RECIPIENT = new_key()
+OTHER = new_key()[1]
+SECRETS = Heritage("ca", "key", (), "consul")
+
+
+class Place:
+    def __init__(self, path):
+        self.path, self.key = path / "place", path / "key"
+        self.path.mkdir()
+        self.key.write_text(KEY)
+
+    def save(self, cluster, index, at_s, name="", *, server="s1", to=RECIPIENT, datacenter="dc1", heritage=SECRETS, ancestors=UNSET):
+        """Without a name, as the schedule does."""
+        time_s = START_S + at_s
+        meta = Meta(id="1", cluster=cluster, datacenter=datacenter, index=index, term=1, time=shown_time(time_s), software="rostra",
+                    heritage=heritage, ancestors=ancestors)  # fmt: skip
+        parts = ArchiveWriter(meta).consuls_file([], 0)
+        file = self.path / (name or file_name(f"{datacenter}-{cluster[:8]}-{server}-", time_s, is_sealed=bool(to)))
+        file.write_bytes(b"".join(seal(parts, to) if to else parts))
+        return str(file)
+
+    def chosen(self, key=None, **more):
+        with open_stored(str(self.path), Keys(str(self.key) if key is None else key), **more) as stored:
+            return stored.name, *stored.notes
+
+    def offered(self, problem, key=None):
+        with pytest.raises(BadRequest, match=problem) as refusal:
+            self.chosen(key)
+        return [line.split()[-1] for line in str(refusal.value).splitlines()[1:]]
+
+
+@pytest.fixture
+def place(tmp_path, monkeypatch):
+    monkeypatch.delenv(KEY_VARIABLE, raising=False)
+    return Place(tmp_path)
+
+
+@pytest.mark.parametrize("name", ["after.snap.age", "after.snap-dc1.age", "after.tgz", "nightly-20200101T000000Z.snap"])
+def test_the_newest_backup_counts_however_it_was_saved(place, name):
+    place.save(A, 10, 0)
+    by_hand = place.save(A, 20, 60, name)
+    os.utime(by_hand, (0, 0))
+    copy = place.save(A, 5, -60, "copied.snap")
+    for other in ("notes", ".draft.snap"):
+        (place.path / other).write_text("no backup")
+    assert place.chosen() == (by_hand,)
+    assert [each.source for each in list_backups(str(place.path), str(place.key))][::2] == [copy, by_hand]
+    scheduled = place.save(A, 21, 60, server="s0")
+    assert place.chosen() == (scheduled,)
+
+
+def test_a_place_without_backups_says_so(place):
+    (place.path / "notes").write_text("no backup")
+    place.offered("has no file that is a backup")
+
+
+@pytest.mark.parametrize("name", ["", "by-hand.snap"])
+def test_a_cluster_that_has_begun_anew_does_not_hide_the_lost_one(place, name):
+    place.save(A, 800, 0)
+    lost, empty = place.save(A, 900, 10, name), place.save(B, 3, 20, name and "empty.snap")
+    assert place.offered("2 unrelated clusters") == [lost, empty]
+    for each in (lost, empty):
+        with open_stored(each, Keys("")) as stored:
+            assert stored.name == each
+
+
+@pytest.mark.parametrize("first_key", [RECIPIENT, OTHER], ids=["same key", "lost key"])
+def test_a_restored_cluster_continues_all_before_it(place, first_key):
+    place.save(A, 900, 0, to=first_key)
+    place.save(B, 3, 10)
+    second = place.save(B, 9, 20, heritage=Heritage("ca", "key", (), "consul", ancestors=(A,)))  # as version 0.4 wrote it
+    assert place.chosen() == (second,)
+    third = place.save(C, 5, 30, ancestors=(A, B))
+    assert place.chosen() == (third,)
+
+
+def test_a_copy_of_a_cluster_does_not_continue_it(place):
+    place.save(A, 900, 0)
+    drill, original = place.save(B, 9, 10, ancestors=(A,)), place.save(A, 901, 20)
+    assert place.offered("unrelated") == [drill, original]
+    elsewhere = place.save(C, 9, 30, datacenter="dc2", ancestors=(A, B))
+    assert place.offered("unrelated") == [drill, original, elsewhere]
+
+
+@pytest.mark.parametrize("name", ["", "by-hand.snap"])
+def test_an_older_file_is_not_taken_because_the_newest_cannot_be_read(place, name):
+    older = place.save(A, 10, 0, server="s2", to="")
+    newest = place.save(A, 20, 60, name, to=OTHER)
+    assert place.offered(f"{newest} may be the newest.*sealed to another key") == [older]
+    assert place.offered("is sealed: name the file with its key", key="") == [older]
+    Path(newest).write_bytes(b"")
+    assert place.offered("is empty") == [older]
+
+
+def test_an_older_file_with_a_lost_key_is_not_in_the_way(place):
+    place.save(A, 10, 0, server="former", to=OTHER)
+    newest = place.save(A, 20, 60, to="")
+    assert place.chosen() == (newest,)
+    os.utime(unknown := place.save(B, 10, 0, "old.snap", to=OTHER), (START_S, START_S))
+    name, note = place.chosen()
+    assert (name, note.startswith(f"{unknown} is passed over")) == (newest, True)
+    assert place.offered("is sealed", key="") == [newest]
+
+
+def test_a_cluster_begins_from_the_newest_file_with_its_secrets(place):
+    sealed, plain = place.save(A, 10, 0), place.save(A, 20, 60, "plain.snap", to="", heritage=UNSET)
+    assert place.chosen() == (plain,)
+    name, note = place.chosen(needs_secrets=True)
+    assert (name, note.startswith(f"{plain} is newer")) == (sealed, True)
+
+
+def test_a_wrong_clock_or_a_log_that_went_back_decides_nothing(place):
+    ahead, right = place.save(A, 10, FUTURE_S), place.save(A, 20, 0)
+    name, note = place.chosen()
+    assert (name, note.startswith(f"{ahead} is passed over")) == (right, True)
+    set_back = place.save(A, 15, 60, server="s2")
+    assert place.offered("set back") == [right, set_back]
+
+
+def test_of_many_scheduled_files_only_the_last_of_each_server_is_opened(place, monkeypatch):
+    for hour in range(1, 1000):
+        (place.path / file_name(f"dc1-{A[:8]}-s{hour % 2}-", START_S - 3600 * hour, is_sealed=True)).touch()
+    last = [place.save(A, index, index, server=f"s{index}") for index in (0, 1)]
+    opened, start_of = [], Folder.start_of
+    monkeypatch.setattr(Folder, "start_of", lambda folder, file: opened.append(file) or start_of(folder, file))
+    assert (place.chosen(), len(list_backups(str(place.path))), len(opened)) == ((last[1],), 1001, 2)
