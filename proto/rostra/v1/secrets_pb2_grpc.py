@@ -55,6 +55,16 @@ class SecretsServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyResponse.FromString,
                 _registered_method=True)
+        self.ChangeBackupKey = channel.unary_unary(
+                '/rostra.v1.SecretsService/ChangeBackupKey',
+                request_serializer=rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyResponse.FromString,
+                _registered_method=True)
+        self.GetRecoveryMark = channel.unary_unary(
+                '/rostra.v1.SecretsService/GetRecoveryMark',
+                request_serializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.FromString,
+                _registered_method=True)
 
 
 class SecretsServiceServicer(object):
@@ -84,6 +94,21 @@ class SecretsServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ChangeBackupKey(self, request, context):
+        """ChangeBackupKey stores the public key to which servers seal backups. FAILED_PRECONDITION means that nothing was changed, for example
+        because the setting backup.seal_to of a server names another key.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetRecoveryMark(self, request, context):
+        """GetRecoveryMark returns what a backup must have now. Any server answers, after the leader has confirmed that its state is fresh.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SecretsServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -101,6 +126,16 @@ def add_SecretsServiceServicer_to_server(servicer, server):
                     servicer.ChangeGossipKey,
                     request_deserializer=rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyResponse.SerializeToString,
+            ),
+            'ChangeBackupKey': grpc.unary_unary_rpc_method_handler(
+                    servicer.ChangeBackupKey,
+                    request_deserializer=rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyResponse.SerializeToString,
+            ),
+            'GetRecoveryMark': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetRecoveryMark,
+                    request_deserializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -185,6 +220,60 @@ class SecretsService(object):
             '/rostra.v1.SecretsService/ChangeGossipKey',
             rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyRequest.SerializeToString,
             rostra_dot_v1_dot_secrets__pb2.ChangeGossipKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ChangeBackupKey(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.SecretsService/ChangeBackupKey',
+            rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyRequest.SerializeToString,
+            rostra_dot_v1_dot_secrets__pb2.ChangeBackupKeyResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetRecoveryMark(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.SecretsService/GetRecoveryMark',
+            rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.SerializeToString,
+            rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -78,6 +78,11 @@ BACKUP_TIME: Final = Gauge(
 BACKUP_INTERVAL: Final = Gauge(
     "rostra_backup_interval_seconds", "Time between two scheduled backups of this server; absent if it makes none", ["destination"]
 )
+BACKUP_LAG: Final = Gauge(
+    "rostra_backup_lag_seconds",
+    "For how long this server's newest backup has lacked a change of the members, the secrets or the backup key; 0: it has them all",
+    ["destination"],
+)
 BACKUP_FAILURES: Final = Counter("rostra_backup_failures", "Attempts at a scheduled backup that failed")
 RECONCILIATIONS: Final = Counter("rostra_catalog_duty_commands", "Commands that reconciling proposed", ["kind"])
 ENDED_MEMBERS: Final = Counter("rostra_admission_removals", "Admitted nodes that were removed, or whose credential expired", ["reason"])

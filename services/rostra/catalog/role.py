@@ -290,7 +290,7 @@ class CatalogRole:
         handlers.add(add_SessionServiceServicer_to_server, self.sessions_servicer)
         handlers.add(add_RegistrationServiceServicer_to_server, RegistrationServicer(parts, self.session_renewals.renew))
         handlers.add(add_MaintenanceServiceServicer_to_server, MaintenanceServicer(parts, self.members, self._gossip))
-        handlers.add(add_SecretsServiceServicer_to_server, SecretsServicer(parts, self.secrets))
+        handlers.add(add_SecretsServiceServicer_to_server, SecretsServicer(parts, self.secrets, self.members))
         handlers.add(add_QueryServiceServicer_to_server, QueryServicer(parts, self._rng))
         handlers.add(add_ConsoleServiceServicer_to_server, self.console_servicer)
         handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts))
@@ -417,7 +417,7 @@ class CatalogRole:
     async def _back_up(self) -> None:
         node, settings = self._identity.name, self._settings.backups
         if settings is None:
-            await announce(node, self.members, self._gossip, lambda: None, lambda: self.driver.cluster_id)
+            await announce(node, self.members, self._gossip, lambda: None, lambda: self.driver.cluster_id, self._settings.seal_to)
             return
         from rostra.catalog.backup.schedule import BackupSchedule  # only a server with backups pays for it
 
@@ -426,7 +426,9 @@ class CatalogRole:
         )
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(schedule.run(lambda: self.ready and bool(self.driver.cluster_id)), name="catalog: backups")
-            await announce(node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id)
+            await announce(
+                node, self.members, self._gossip, lambda: schedule.report, lambda: self.driver.cluster_id, self._settings.seal_to
+            )
 
     async def _keep_time(self) -> None:
         def judge_tokens() -> None:

@@ -213,7 +213,7 @@ ELSEWHERE = {
         "tests/interop/gateway/test_queries_against_consul.py",
     ),
     **dict.fromkeys(
-        ("/v1/operator/secrets", "/v1/operator/secrets/authority", "/v1/operator/secrets/gossip-key"),
+        ("/v1/operator/secrets", "/v1/operator/secrets/authority", "/v1/operator/secrets/backup-key", "/v1/operator/secrets/gossip-key"),
         "not of Consul; tests/process/admission/test_secrets.py",
     ),
     **dict.fromkeys(

@@ -7,6 +7,7 @@
 ``reports``     records that a member has reported
 ``secrets``     keeps the secrets of the cluster in the log, and leads their changes
 ``steps``       the steps of a change, and whom each waits for
+``backup_key``  the key for sealed backups, and which servers have saved the present secrets
 ``older_clients``  gives the gossip keys to clients of version 0.3
 ``servicer``    SecretsService
 """

@@ -9,8 +9,12 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
+from rostra.catalog.admission.backup_key import saving_servers, with_backup_key
 from rostra.catalog.admission.secrets import LOOK_S, SecretsKeeper
 from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
+from rostra.catalog.backup.mark import recovery_mark
+from rostra.catalog.cluster.admitted import is_admitted_server
+from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.datacenters import in_any_datacenter
@@ -21,23 +25,27 @@ from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.model.admission import Heritage
 from rostra.common.model.consistency import Consistency
+from rostra.common.model.members import MemberStatus
+from rostra.common.model.servers import is_server
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.role_clients.gossip import KeyAction
-from rostra.common.role_clients.secrets import FOLLOW_S
+from rostra.common.role_clients.secrets import FOLLOW_S, SavingServer
 from rostra.common.rpc.caller import CLIENT, client_addresses
 from rostra.errors import BadRequest, Conflict
 from rostra.v1 import common_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceServicer, SecretsServiceStub
 
 GOSSIP_KEY_BYTES: Final = 32
-NOT_ADMITTING: Final = "this cluster does not keep its secrets: it did not begin with rostra init or -init"
+NOT_ADMITTING: Final = "this cluster does not keep its secrets: only a secure cluster does (rostra init)"
 
 
 class SecretsServicer(Servicer, SecretsServiceServicer):
     """``keeper`` is None unless the cluster admits its nodes. If there are secrets, a follower passes each call to the leader, once."""
 
-    def __init__(self, parts: CatalogParts, keeper: SecretsKeeper | None) -> None:
+    def __init__(self, parts: CatalogParts, keeper: SecretsKeeper | None, members: MemberTracker) -> None:
         super().__init__(parts)
+        self._parts = parts
+        self._members = members
         self._keeper = keeper
 
     @in_any_datacenter(SecretsServiceStub)
@@ -88,6 +96,33 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
                     await asyncio.sleep(LOOK_S)
         return secrets_pb2.ChangeGossipKeyResponse(status=await self._status(caller))
 
+    @in_any_datacenter(SecretsServiceStub)
+    async def ChangeBackupKey(self, request: secrets_pb2.ChangeBackupKeyRequest, context: Any) -> Any:
+        caller = await self._fresh_caller(request.header)
+        if self._is_for_leader():
+            return await self._at_leader("ChangeBackupKey", request, context)
+        with self._audit.record(Change("rotate", "backup key"), request.header.request_id) as recording:
+            caller.require(Resource.ACL, Level.WRITE)  # the holder of the key can read all secrets
+            await self._secrets()[0].followers()  # without gossip, the settings of the servers are unknown
+            while True:
+                keeper, old = self._secrets()
+                new = with_backup_key(old, request.key, self._saving_servers())
+                with contextlib.suppress(Conflict):  # the leader has just taken a step
+                    recording.outcome = CommandOutcome(await keeper.write(new) if new != old else self._state.applied_index)
+                    break
+        return secrets_pb2.ChangeBackupKeyResponse(status=await self._status(caller))
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def GetRecoveryMark(self, request: secrets_pb2.GetRecoveryMarkRequest, context: Any) -> Any:
+        (await self._fresh_caller(request.header)).require(Resource.NODE, Level.READ, self._parts.identity.name)
+        secrets = self._parts.heritage()
+        return secrets_pb2.GetRecoveryMarkResponse(mark=recovery_mark(self._parts), backup_key=secrets.seal_to if secrets else "")
+
+    def _saving_servers(self) -> list[SavingServer]:
+        alive = (each for each in self._members.members.values() if each.status is MemberStatus.ALIVE)
+        servers = (each for each in alive if is_server(each.tags, self._parts.identity.datacenter))
+        return saving_servers((each for each in servers if is_admitted_server(self._state.store, each.name)), recovery_mark(self._parts))
+
     async def _fresh_caller(self, header: common_pb2.RequestHeader) -> Caller:
         await self._reads.wait(Consistency.DEFAULT, timeout_s(header))
         return await self._access.caller()
@@ -126,4 +161,6 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
             authority=secrets.authority,
             authority_step=int(secrets.trusts_former),
             followers=[secrets_pb2.SecretsFollower(**asdict(each)) for each in followers],
+            backup_key=secrets.seal_to,
+            saving_servers=[secrets_pb2.SavingServer(**asdict(each)) for each in self._saving_servers()],
         )

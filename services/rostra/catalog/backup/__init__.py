@@ -8,6 +8,7 @@
 ``first_restore``   restores the file of ``-init-from`` before the catalog serves
 ``memory``          refuses a backup that is too large for the memory
 ``schedule``        makes, verifies and deletes the scheduled backups of this server
+``mark``            a digest of the members and secrets, which tells whether a backup has the present ones
 ``retention``       which of them stay; pure
 ``sealing``         whether a backup is sealed, and has the secrets of the cluster
 ``destinations``    a folder, or a bucket of S3

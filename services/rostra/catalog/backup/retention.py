@@ -18,14 +18,20 @@ def newest_first(files: Iterable[Stored], now_s: float) -> list[Stored]:
     return sorted(files, key=lambda each: (each.time_s <= now_s, each.time_s), reverse=True)
 
 
-def surplus(files: Sequence[Stored], keep: int, keep_daily: int) -> list[Stored]:
-    """The files to delete, the oldest first. ``files`` has the order of ``newest_first``. The first ``keep`` stay, and so does the last one
-    of each of the ``keep_daily`` days before that of the newest. Days are those of UTC; one without a backup does not count."""
+def surplus(files: Sequence[Stored], keep: int, keep_daily: int, interval_s: int) -> list[Stored]:
+    """The files to delete, the oldest first. ``files`` has the order of ``newest_first``. These stay: the newest file, the first one of
+    each of the last ``keep`` intervals, and the last one of each of the ``keep_daily`` days before that of the newest. So backups that
+    follow changes replace only each other. Days are those of UTC. A day or an interval without a backup does not count."""
     last_of_day: dict[int, Stored] = {}
     for each in files:
         last_of_day.setdefault(each.time_s // DAY_S, each)
-    daily = set([*last_of_day.values()][1 : 1 + keep_daily])
-    return [each for each in reversed(files[keep:]) if each not in daily]
+    kept = {*files[:1], *regular(files, interval_s)[:keep], *[*last_of_day.values()][1 : 1 + keep_daily]}
+    return [each for each in reversed(files) if each not in kept]
+
+
+def regular(files: Sequence[Stored], interval_s: int) -> list[Stored]:
+    """The first file of each interval, the newest first. Intervals are counted from 1970."""
+    return [*{each.time_s // max(interval_s, 1): each for each in files}.values()]
 
 
 def for_room(files: Sequence[Stored], missing_bytes: int) -> list[Stored]:

@@ -1,7 +1,8 @@
 """The scheduled backups of this server (docs/design/catalog.md#the-schedule).
 
 The names of the files are the only state. Each has the cluster, the server and the time. So a restart finds out when the next backup is
-due, and a server deletes only what it has written for this cluster.
+due, and a server deletes only what it has written for this cluster. A name does not tell the key or the secrets in a file. So a server
+that seals, or whose cluster admits its nodes, saves once after its start, and then whenever these change.
 """
 
 from __future__ import annotations
@@ -14,23 +15,25 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final, NamedTuple, TypeVar
 from urllib.parse import quote
 
 from rostra.catalog import metrics
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.backup.destinations import FolderDestination, NoRoom, append, check_room, destination_at, rewind
+from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.backup.restore_upload import CHUNK_BYTES, MAX_FILE_BYTES
-from rostra.catalog.backup.retention import for_room, newest_first, surplus
+from rostra.catalog.backup.retention import for_room, newest_first, regular, surplus
 from rostra.catalog.backup.sealing import sealing
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.common.backup.places import Stored
 from rostra.common.backup.reader import SnapshotReader
-from rostra.common.backup.schedule import BackupReport, file_name, prefix_and_time
+from rostra.common.backup.schedule import OUTDATED, SEALED_ENDING, BackupReport, file_name, prefix_and_time
 from rostra.common.backup.seal import Opener, Sealer
+from rostra.common.backup.sources import AHEAD_S
 from rostra.common.model.consistency import Consistency
 from rostra.common.rpc.time_slices import TimeSlice
-from rostra.errors import NoLeader
+from rostra.errors import NoLeader, NotReady
 
 log = logging.getLogger("rostra.catalog")
 
@@ -40,9 +43,19 @@ LOOK_S: Final = 1.0
 FIRST_RETRY_S: Final = 5.0
 LAST_RETRY_S: Final = 300.0
 """The pause after a failure doubles up to this, or up to the interval."""
+LEAST_PAUSE_S: Final = 5.0
+PAUSE_FACTOR: Final = 10
+"""After a backup, changes are collected for this many times its duration, and at least for ``LEAST_PAUSE_S``."""
 DISCARD_S: Final = 2.0
 """A disk that hangs must not hold up the end of the process for longer."""
 PIECE_BYTES: Final = 1 << 20
+
+
+class _Content(NamedTuple):
+    """What a backup must have, whatever its age. Both are empty for the plain file of a cluster that does not admit its nodes."""
+
+    mark: str = ""
+    sealed_to: str = ""
 
 
 class BackupSchedule:
@@ -59,7 +72,7 @@ class BackupSchedule:
         keep_daily: int = 0,
         data_dir: Path | None = None,
     ) -> None:
-        self.report = BackupReport(round(interval_s))
+        self.report = BackupReport(round(interval_s), mark=OUTDATED)
         self._parts = parts
         self._to = to
         self._destination = destination_at(to)
@@ -69,13 +82,21 @@ class BackupSchedule:
         self._clock = clock
         self._prefix = ""
         """How the names of the files begin for which ``report`` holds."""
+        self._regular_s: int | None = None
+        """When the last backup by the clock was made. Backups that follow a change do not delay the next one."""
+        self._saved: _Content | None = None
+        """The content of the newest file; None if it is unknown or outdated."""
+        self._outdated_at: float | None = None
+        """When this server noticed the oldest change that no backup has, by ``time.monotonic``."""
+        self._pause_ends_at = 0.0
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
         """Runs until cancelled. No failure ends it."""
         self._show(self.report)
+        metrics.BACKUP_LAG.labels(self._destination.kind).set_function(self._lag_s)
         retry_s = FIRST_RETRY_S
         while True:
-            if is_ready() and self.is_due():
+            if is_ready() and self.is_due() and not self._collects_changes():
                 if await self.attempt():
                     retry_s = FIRST_RETRY_S
                 else:
@@ -84,21 +105,25 @@ class BackupSchedule:
             await asyncio.sleep(LOOK_S)
 
     def is_due(self) -> bool:
-        """Whether ``attempt`` has something to do."""
-        return self.report.is_failing or self._prefix != self._own_prefix() or not self._is_recent(self.report.last_s)
+        """Whether ``attempt`` has something to do. Also notes a change that the newest backup lacks."""
+        self._note_change()
+        return self.report.is_failing or self._prefix != self._own_prefix() or self._needs_backup()
 
     async def attempt(self) -> bool:
-        """Makes a backup unless the destination has a recent one, and then cleans up. Returns whether there is a recent one now."""
+        """Makes a backup unless the destination has a recent one with the present content, and then cleans up. Returns whether it has
+        succeeded."""
         files: list[Stored] = []
         try:
             if self._prefix != (prefix := self._own_prefix()):
-                self._prefix = prefix
-                self._show(self.report._replace(last_s=None))
+                self._prefix, self._regular_s, self._saved = prefix, None, None
+                self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
+            stored: list[Stored] = []
             with suppress(Exception):  # saving needs no list, and cleaning up reports the error
-                files = await self._own_files()
-                self._show(self.report._replace(last_s=next((each.time_s for each in files if each.time_s <= self._clock()), None)))
-            if not self._is_recent(self.report.last_s):
-                self._show(self.report._replace(last_s=await self._save()))
+                stored = await self._cluster_files()
+                self._learn(files := self._own(stored))
+            self._note_change()
+            if self._needs_backup():
+                await self._save(stored if self._saved is None else files)
         except Exception as error:  # also those of botocore
             metrics.BACKUP_FAILURES.inc()
             level = logging.WARNING if isinstance(error, NoLeader) else logging.ERROR
@@ -106,29 +131,72 @@ class BackupSchedule:
             self._show(self.report._replace(is_failing=True))
         else:
             self._show(self.report._replace(is_failing=False))
-        if not self.report.is_failing or surplus(files, self._keep, self._keep_daily):  # a lower keep must be able to free a full quota
+        if not self.report.is_failing or self._surplus(files):  # a lower keep must be able to free a full quota
             is_clean = await self._clean_up()
             self._show(self.report._replace(cannot_delete=not is_clean))
         return not self.report.is_failing
 
+    def _content(self) -> _Content:
+        return _Content(recovery_mark(self._parts), sealing(self._parts, may_seal=True).recipient.lower())
+
+    def _note_change(self) -> None:
+        """A change that is undone still counts, because another server may have saved it."""
+        if self._saved != self._content():
+            self._saved = None
+            self._show(self.report._replace(mark=OUTDATED))
+            if self._outdated_at is None:
+                self._outdated_at = time.monotonic()
+
+    def _note_saved(self, content: _Content) -> None:
+        self._saved, self._outdated_at = content, None
+        self._show(self.report._replace(mark=content.mark, sealed_to=content.sealed_to))
+
+    def _lag_s(self) -> float:
+        return 0.0 if self._outdated_at is None else time.monotonic() - self._outdated_at
+
+    def _needs_backup(self) -> bool:
+        return self._saved is None or not self._is_recent(self._regular_s)
+
+    def _collects_changes(self) -> bool:
+        return self._is_recent(self._regular_s) and time.monotonic() < self._pause_ends_at
+
     def _is_recent(self, time_s: int | None) -> bool:
         return time_s is not None and 0 <= self._clock() - time_s < self.report.interval_s
 
+    def _learn(self, files: list[Stored]) -> None:
+        """Takes from the names of the own files what they tell."""
+        past = [each for each in files if each.time_s <= self._clock()]
+        self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
+        self._show(self.report._replace(last_s=past[0].time_s if past else None))
+        if past and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
+            self._note_saved(_Content())
+
+    def _cluster_prefix(self) -> str:
+        return f"{self._parts.identity.datacenter}-{quote(self._parts.driver.cluster_id[:8], safe='')}-"
+
     def _own_prefix(self) -> str:
-        identity = self._parts.identity
-        return f"{identity.datacenter}-{quote(self._parts.driver.cluster_id[:8], safe='')}-{quote(identity.name, safe='')[:140]}-"
+        return f"{self._cluster_prefix()}{quote(self._parts.identity.name, safe='')[:140]}-"
+
+    async def _cluster_files(self) -> list[Stored]:
+        """The scheduled backups of all servers of this cluster, with the times in their names, the newest first."""
+        files = await _in_thread(self._destination.files, self._cluster_prefix())
+        dated = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)))
+        return newest_first(dated, self._clock() + AHEAD_S)
+
+    def _own(self, files: list[Stored]) -> list[Stored]:
+        return [each for each in files if (named := prefix_and_time(each.name)) and named[0] == self._prefix]
 
     async def _own_files(self) -> list[Stored]:
-        """With the times in their names, the newest first."""
-        files = await _in_thread(self._destination.files, self._prefix)
-        own = (each._replace(time_s=named[1]) for each in files if (named := prefix_and_time(each.name)) and named[0] == self._prefix)
-        return newest_first(own, self._clock())
+        return self._own(await self._cluster_files())
+
+    def _surplus(self, files: list[Stored]) -> list[Stored]:
+        return surplus(files, self._keep, self._keep_daily, self.report.interval_s)
 
     async def _clean_up(self) -> bool:
         """Deletes the files that are too many, as far as it can. Returns whether all of them are gone."""
         problem = ""
         try:
-            for each in surplus(await self._own_files(), self._keep, self._keep_daily):
+            for each in self._surplus(await self._own_files()):
                 try:
                     await _in_thread(self._destination.delete, each.name)
                 except Exception as error:
@@ -141,11 +209,16 @@ class BackupSchedule:
             log.warning("old backups cannot be deleted", extra={"to": self._to, "error": problem})
         return not problem
 
-    async def _save(self) -> int:
-        """Returns the time of the new backup."""
+    async def _save(self, earlier: list[Stored]) -> None:
+        """A restore takes the latest time in a name. So the new name comes after those of ``earlier``, also within one second, and if
+        another clock is ahead."""
         parts, destination = self._parts, self._destination
         await parts.reads.wait_until_fresh(Consistency.DEFAULT)  # an old state must not take the place of newer backups
-        time_s, (recipient, heritage) = int(self._clock()), sealing(parts, may_seal=True)
+        if self._prefix != self._own_prefix():
+            raise NotReady("this server has just got the log of another cluster")
+        began_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
+        time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
+        recipient, heritage = sealing(parts, may_seal=True)
         name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
         backup = Backup(parts.driver.state, parts.driver.cluster_id, parts.identity.datacenter, in_consuls_format=True, heritage=heritage)
         draft = await _in_thread(destination.draft, self._prefix)
@@ -156,7 +229,12 @@ class BackupSchedule:
         finally:
             await asyncio.wait([_in_thread(destination.discard, draft)], timeout=DISCARD_S)
         log.info("backup saved and verified", extra={"to": self._to, "file": name, "index": backup.index, "bytes": size})
-        return time_s
+        self._pause_ends_at = time.monotonic() + max(LEAST_PAUSE_S, PAUSE_FACTOR * (time.monotonic() - began_at))
+        if not self._is_recent(self._regular_s):
+            self._regular_s = now_s
+        self._show(self.report._replace(last_s=now_s))
+        self._note_saved(content)
+        self._note_change()  # one that came during the save
 
     async def _write(self, pieces: Iterator[bytes], draft: IO[bytes]) -> int:
         """Returns the size of the file."""

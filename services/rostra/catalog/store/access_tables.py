@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -11,7 +12,19 @@ from sortedcontainers import SortedList
 
 from rostra.catalog.store.tables import Changing, Table
 from rostra.catalog.store.undo import Journal
-from rostra.common.model.access import AccessKind, AccessRecord, AuthMethod, BindingRule, Bootstrap, Policy, Role, Secrets, Token, digest
+from rostra.common.model.access import (
+    MANAGEMENT_POLICY,
+    AccessKind,
+    AccessRecord,
+    AuthMethod,
+    BindingRule,
+    Bootstrap,
+    Policy,
+    Role,
+    Secrets,
+    Token,
+    digest,
+)
 from rostra.common.model.admission import Heritage, node_accessor
 from rostra.common.model.topics import ACCESS_TOPIC
 
@@ -64,9 +77,10 @@ class AccessTable(Table[str, R]):
 class TokenTable(AccessTable[Token]):
     """Tokens by folded accessor ID, also by the digest of their secret and in order of expiration. ``by_auth_method`` counts those of each
     auth method; the name of other tokens is empty. ``members`` has the keys of the records of admitted nodes by the node's name in lower
-    case, and ``member_changes`` counts their changes."""
+    case, and ``member_changes`` counts their changes. ``credentials_digest`` changes with the members, the invitations and the management
+    tokens, but not when a member reports."""
 
-    __slots__ = ("_expirations", "by_auth_method", "member_changes", "members")
+    __slots__ = ("_expirations", "by_auth_method", "credentials_digest", "member_changes", "members")
 
     def __init__(self, journal: Journal) -> None:
         super().__init__(journal, lambda token: digest(token.secret_id))
@@ -74,6 +88,7 @@ class TokenTable(AccessTable[Token]):
         self.by_auth_method: Counter[str] = Counter()
         self.members: dict[str, str] = {}
         self.member_changes = 0
+        self.credentials_digest = 0
 
     def set(self, key: str, record: Token | None) -> None:
         """Stores the token under its folded accessor ID. None removes it."""
@@ -85,6 +100,7 @@ class TokenTable(AccessTable[Token]):
         for token, number in ((old, -1), (record, 1)):
             if token is not None:
                 self.by_auth_method[token.auth_method] += number
+                self.credentials_digest ^= _credential_digest(token)
                 if token.node_identities and (name := member_name(token).lower()):
                     self.member_changes += 1
                     if number < 0:
@@ -143,6 +159,15 @@ class AccessTables:
 def member_name(token: Token) -> str:
     """The node whose credential the token is; empty for any other token."""
     return next((each.node for each in token.node_identities if node_accessor(each.node) == token.accessor_id.lower()), "")
+
+
+def _credential_digest(token: Token) -> int:
+    """The part of the token in ``credentials_digest``; 0 for an ordinary token, and for that of a login."""
+    manages = not token.auth_method and any(link.id == MANAGEMENT_POLICY for link in token.policies)
+    if not (manages or token.invitation is not None or (token.node_identities and member_name(token))):
+        return 0
+    member = token.membership and (token.membership.is_server, token.membership.key)
+    return int.from_bytes(hashlib.sha256(repr((token.accessor_id, token.secret_id, manages, member)).encode()).digest())
 
 
 def access_key(record: AccessRecord) -> str:

@@ -20,6 +20,8 @@ SAY_AGAIN_S: Final = 2.0
 """Within one step, the nodes that it waits for are printed at most this often."""
 GIVE_UP_S: Final = 60.0
 """For an agent that does not answer. An election is much shorter."""
+BACKUP_WAIT_S: Final = 600.0
+"""In a cluster whose members change all the time, no backup ever has the present ones."""
 MOST_NAMES: Final = 5
 _FIELDS: Final = {"gossip-key": "GossipKey", "authority": "Authority"}
 _STEPS: Final = {
@@ -36,7 +38,7 @@ def run_gossip_key(arguments: Sequence[str]) -> None:
         Replaces the gossip key while the cluster runs, and waits until all living nodes have forgotten the old one. A node that is off
         gets the new key when it returns.
 
-        The change goes on if this command ends. The cluster must have begun with rostra init or -init.
+        The change goes on if this command ends. It needs a secure cluster.
         """,
     )
     add_http_flags(parser)
@@ -50,7 +52,7 @@ def run_authority(arguments: Sequence[str]) -> None:
         Replaces the authority and the certificates of all nodes while the cluster runs, and waits until no living node trusts the old
         authority. A node that is off follows when it returns. Invitations stay valid.
 
-        The change goes on if this command ends. The cluster must have begun with rostra init or -init.
+        The change goes on if this command ends. It needs a secure cluster.
         """,
     )
     add_http_flags(parser)
@@ -59,12 +61,16 @@ def run_authority(arguments: Sequence[str]) -> None:
     for each in api.get("/v1/acl/invitations", "listing the invitations", list):
         if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
             print_line(f"An invitation for servers gives the new key to its holder. To end it: rostra invite revoke {each['ID']}")
-    print_line("Save a backup now: earlier ones have only the old authority, which the nodes no longer trust.")
+    wait_for_backup(api)
 
 
 def run_status(arguments: Sequence[str]) -> None:
     parser = Parser(
-        "rotate status", "Shows whether the gossip key or the authority is being changed, and which nodes the change waits for."
+        "rotate status",
+        """
+        Shows whether the gossip key or the authority is being changed, and which nodes the change waits for. Also shows the backup key,
+        and whether the backups have the present members and secrets.
+        """,
     )
     add_http_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
@@ -82,6 +88,10 @@ def run_status(arguments: Sequence[str]) -> None:
         else:
             print_line(f"{name}: no change is under way.")
     print_line(f"Fingerprint of the authority: {status['Fingerprint']}")
+    if backups := status.get("Backups"):
+        own = _names([each["Node"] for each in backups["Servers"] if each["OwnKey"]])
+        print_line(f"Backup key: {backups['Key'] or 'none'}" + (f". The setting backup.seal_to comes before it on {own}." if own else ""))
+        print_line(f"Backups: {_backup_progress(status)[1]}")
 
 
 def change(api: Api, what: Secret) -> None:
@@ -105,20 +115,59 @@ def change(api: Api, what: Secret) -> None:
     )
 
 
+def wait_for_backup(api: Api) -> bool:
+    """Waits until each server that saves has a backup with the present members and secrets. Returns False, and prints the advice to save
+    one by hand, if that cannot be expected."""
+    said, began_at = "", time.monotonic()
+    status = _status(api)
+    while (found := _backup_progress(status))[0] == "waiting" and time.monotonic() - began_at < BACKUP_WAIT_S:
+        if not said:
+            print_line(said := found[1])
+        status = _next_status(api, status)
+    print_line(found[1])
+    if found[0] != "saved":
+        print_line("Save a backup now: a cluster that begins from an earlier one has the former members and secrets.")
+    return found[0] == "saved"
+
+
+def _backup_progress(status: Mapping[str, Any]) -> tuple[Literal["saved", "waiting", "unsaved"], str]:
+    """The state, and a sentence about it."""
+    if "Backups" not in status:
+        return "unsaved", "Servers of version 0.4 save only by the clock."
+    saving = [each for each in status["Backups"]["Servers"] if each["Saves"]]
+    behind = [each for each in saving if not each["Current"]]
+    if not saving:
+        return "unsaved", "No server has -backup-to."
+    if waiting := [each["Node"] for each in behind if not (each["Older"] or each["Failing"])]:
+        return "waiting", f"Waiting for a backup by {_names(waiting)}."
+    if failing := [each["Node"] for each in behind if each["Failing"]]:
+        return "unsaved", f'Backups fail on {_names(failing)}: look for "scheduled backup failed" in the log there.'
+    if behind:
+        return "unsaved", f"Version 0.4 runs on {_names([each['Node'] for each in behind])}, and saves only by the clock."
+    return "saved", "The newest backup has the present members and secrets."
+
+
 def _watch(api: Api, what: str, status: Mapping[str, Any]) -> Mapping[str, Any]:
-    said, said_step, said_at, answered_at = "", 0, 0.0, time.monotonic()
+    said, said_step, said_at = "", 0, 0.0
     while not _is_over(status, what):
         line, step = _progress(status, what), status[_FIELDS[what]]["Step"]
         if step != said_step or (line != said and time.monotonic() - said_at >= SAY_AGAIN_S):
             print_line(line)
             said, said_step, said_at = line, step, time.monotonic()
+        status = _next_status(api, status)
+    return status
+
+
+def _next_status(api: Api, status: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Asks again after a pause, and outlasts an election."""
+    answered_at = time.monotonic()
+    while True:
         time.sleep(LOOK_S * (1 + status["Nodes"] // 250))
         try:
-            status, answered_at = _status(api), time.monotonic()
+            return _status(api)
         except (Unavailable, Refused) as error:
             if (isinstance(error, Refused) and error.code < 429) or time.monotonic() - answered_at > GIVE_UP_S:
                 raise
-    return status
 
 
 def _status(api: Api) -> Mapping[str, Any]:
@@ -141,7 +190,7 @@ def _waiting(status: Mapping[str, Any], what: str) -> str:
     if waiting:
         parts.append(f"Waiting for {_names([each['Node'] for each in waiting])}.")
     if off := [each["Node"] for each in waiting if not each["Alive"]]:
-        parts.append(f"Not running: {_names(off)}. Start each such server, or take it out of Raft with rostra force-leave.")
+        parts.append(f"Not running: {_names(off)}. Start each such server, or remove a lost one with rostra node remove.")
     if what == "authority" and (older := [each for each in waiting if "RenewsBy" in each]):
         until = max(each["RenewsBy"] for each in older)
         parts.append(

@@ -1,4 +1,4 @@
-"""The gossip tag in which a server tells all nodes how its scheduled backups go, the syntax of their destination, and their names. Pure."""
+"""The gossip tags in which a server tells all nodes how its backups go, the syntax of their destination, and their names. Pure."""
 
 from __future__ import annotations
 
@@ -8,33 +8,56 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 TAG: Final = "backup"
+SEAL_TAG: Final = "seal"
+"""The setting ``backup.seal_to`` of a server that has it, as ``short_key``."""
 NOT_SEALED: Final = "off"
 """The value of ``backup.seal_to`` that switches sealing off."""
+OUTDATED: Final = "-"
+"""In place of a recovery mark: the newest backup lacks a change, or its content is unknown."""
 ENDING: Final = ".snap"
 SEALED_ENDING: Final = ".snap.age"
 _STAMP: Final = "%Y%m%dT%H%M%SZ"
 _NAME: Final = re.compile(r"(.+-)([0-9]{8}T[0-9]{6}Z)\.snap(\.age)?")
-_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:kept)?(:.*)?")
+_VALUE: Final = re.compile(r"([0-9]{1,10}):([0-9]{1,11})?:(ok|failing)(:kept)?(?::has=([0-9a-f]*|-),(age1[0-9a-z]{58})?)?(:.*)?")
 _S3: Final = re.compile(r"s3://([A-Za-z0-9._-]{3,255})(?:/(.*))?")
 
 
 class BackupReport(NamedTuple):
-    """``last_s`` is the Unix time of the last verified backup; None if the server knows of none. ``cannot_delete``: old files stay."""
+    """How the scheduled backups of one server go."""
 
     interval_s: int
     last_s: int | None = None
+    """The Unix time of the last verified backup; None if the server knows of none."""
     is_failing: bool = False
     cannot_delete: bool = False
+    """Old files stay."""
+    mark: str | None = None
+    """The recovery mark of the last backup, or ``OUTDATED``. Empty unless the cluster admits its nodes. Version 0.4 reports None."""
+    sealed_to: str = ""
+    """The public key of the last backup; empty if it is plain, or if the key is unknown."""
 
     @property
     def tag_value(self) -> str:
-        return f"{self.interval_s}:{self.last_s or ''}:{'failing' if self.is_failing else 'ok'}{':kept' if self.cannot_delete else ''}"
+        value = f"{self.interval_s}:{self.last_s or ''}:{'failing' if self.is_failing else 'ok'}{':kept' if self.cannot_delete else ''}"
+        return value if self.mark is None else f"{value}:has={self.mark},{self.sealed_to}"
 
 
 def report_in(tags: Mapping[str, str]) -> BackupReport | None:
     """None if the member makes no scheduled backups. Later versions may add fields to the tag."""
-    found = _VALUE.fullmatch(tags.get(TAG, ""))
-    return BackupReport(int(found[1]), int(found[2]) if found[2] else None, found[3] == "failing", bool(found[4])) if found else None
+    if (found := _VALUE.fullmatch(tags.get(TAG, ""))) is None:
+        return None
+    last_s = int(found[2]) if found[2] else None
+    return BackupReport(int(found[1]), last_s, found[3] == "failing", bool(found[4]), mark=found[5], sealed_to=found[6] or "")
+
+
+def saves_only_by_clock(tags: Mapping[str, str]) -> bool:
+    """Whether the server has a version before 0.5, which neither saves after a change nor announces its ``backup.seal_to``."""
+    return tags.get("build", "").startswith(("0.1.", "0.2.", "0.3.", "0.4."))
+
+
+def short_key(seal_to: str) -> str:
+    """The end of a public key, which tells keys apart; ``NOT_SEALED`` for no key. All tags of a member share 512 bytes."""
+    return seal_to[-8:].lower() or NOT_SEALED
 
 
 def bucket_and_prefix(destination: str) -> tuple[str, str] | None:

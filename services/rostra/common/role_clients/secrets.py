@@ -36,6 +36,24 @@ class Follower(Struct, frozen=True):
     renews_ns: int = 0
 
 
+class SavingServer(Struct, frozen=True, kw_only=True):
+    """A living server and its backups. The fields are described in secrets.proto."""
+
+    name: str
+    saves: bool
+    is_current: bool
+    is_failing: bool
+    is_older: bool
+    own_key: str
+
+
+class RecoveryMark(Struct, frozen=True):
+    """What a backup must have. The fields are described at ``GetRecoveryMarkResponse`` in secrets.proto."""
+
+    mark: str = ""
+    backup_key: str = ""
+
+
 class SecretsStatus(Struct, frozen=True):
     """The fields are described in secrets.proto. With ``epoch`` 0, the log has no secrets, and keys are changed by gossip."""
 
@@ -46,6 +64,8 @@ class SecretsStatus(Struct, frozen=True):
     authority: str = ""
     authority_step: int = 0
     followers: tuple[Follower, ...] = ()
+    backup_key: str | None = None
+    saving_servers: tuple[SavingServer, ...] = ()
 
     def __repr__(self) -> str:
         return f"SecretsStatus(epoch={self.epoch})"
@@ -69,8 +89,27 @@ class SecretsClient(ServerClient):
         request = secrets_pb2.ChangeGossipKeyRequest(action=gossip_pb2.KeyAction.ValueType(action.value), key=key)
         return _status((await self._call("ChangeGossipKey", request, Repeat.FREELY, wait_s=FOLLOW_S)).status)
 
+    async def change_backup_key(self, key: str) -> SecretsStatus:
+        """Returns when the log has the public key. A server before version 0.5 answers with ``Unsupported``."""
+        return _status((await self._call("ChangeBackupKey", secrets_pb2.ChangeBackupKeyRequest(key=key), Repeat.FREELY)).status)
+
+    async def recovery_mark(self) -> RecoveryMark:
+        """Reflects every acknowledged write. A server before version 0.5 answers with ``Unsupported``."""
+        answer = await self._call("GetRecoveryMark", secrets_pb2.GetRecoveryMarkRequest())
+        return RecoveryMark(answer.mark, answer.backup_key)
+
 
 def _status(message: secrets_pb2.SecretsStatus) -> SecretsStatus:
     followers = tuple(Follower(*(getattr(each, name) for name in Follower.__struct_fields__)) for each in message.followers)
-    keys = tuple(message.gossip_keys)
-    return SecretsStatus(message.epoch, message.refusal, keys, message.gossip_step, message.authority, message.authority_step, followers)
+    servers = (SavingServer(**{name: getattr(each, name) for name in SavingServer.__struct_fields__}) for each in message.saving_servers)
+    return SecretsStatus(
+        epoch=message.epoch,
+        refusal=message.refusal,
+        gossip_keys=tuple(message.gossip_keys),
+        gossip_step=message.gossip_step,
+        authority=message.authority,
+        authority_step=message.authority_step,
+        followers=followers,
+        backup_key=message.backup_key if message.HasField("backup_key") else None,
+        saving_servers=tuple(servers),
+    )

@@ -223,6 +223,8 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "ChangeGossipKey": _everywhere(
             Token("keyring:write"), "POST /v1/operator/keyring, PUT /v1/operator/keyring, DELETE /v1/operator/keyring", OPERATOR
         ),
+        "ChangeBackupKey": _everywhere(Token("acl:write"), "PUT /v1/operator/secrets/backup-key", OPERATOR),
+        "GetRecoveryMark": _everywhere(Token("node:read on the server"), "GET /v1/console/status", OPERATOR),
     },
     "rostra.v1.QueryService": {
         "CreateQuery": _everywhere(Token("query:write"), "POST /v1/query", WRITE),

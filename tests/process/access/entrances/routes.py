@@ -89,6 +89,7 @@ PUT /v1/acl/token/$accessor/clone {}
 GET /v1/operator/secrets
 PUT /v1/operator/secrets/gossip-key
 PUT /v1/operator/secrets/authority
+PUT /v1/operator/secrets/backup-key {"Key":"age1"}
 PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor

@@ -112,10 +112,10 @@ async def test_a_failure_is_reported_and_costs_no_older_backup(server, fault, se
     with pytest.MonkeyPatch.context() as patch:
         fault(patch, server)
         assert await server.after(HOUR) == before
-    assert server.schedule.report == BackupReport(HOUR, server.now - HOUR, is_failing=True)
+    assert server.schedule.report == BackupReport(HOUR, server.now - HOUR, is_failing=True, mark="", sealed_to=seal_to)
     assert "scheduled backup failed" in caplog.text
     assert await server.after(5) > before
-    assert server.schedule.report == BackupReport(HOUR, server.now)
+    assert server.schedule.report == BackupReport(HOUR, server.now, mark="", sealed_to=seal_to)
 
 
 async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_one(server):
@@ -128,8 +128,6 @@ async def test_a_sealed_backup_has_the_secrets_and_takes_the_place_of_a_plain_on
     list(reader.read(unseal([(server.folder / name).read_bytes()], private_keys(KEY))))
     assert name.endswith("Z.snap.age")
     assert reader.meta.heritage == server.parts.heritage()
-    server.restart(keep=1)
-    assert await server.after(1) == [name]
 
 
 @pytest.mark.parametrize(
@@ -156,11 +154,11 @@ async def test_what_cannot_be_cleaned_up_stops_no_backup(server, refused, caplog
     for _ in range(4):
         names = await server.after(HOUR)
     assert (names[0], len(names)) == (locked, 3 if refused == "delete" else 5)
-    assert server.schedule.report == BackupReport(HOUR, server.now, cannot_delete=True)
+    assert server.schedule.report == BackupReport(HOUR, server.now, cannot_delete=True, mark="")
     assert "old backups cannot be deleted" in caplog.text
     setattr(destination, refused, real)
     assert len(await server.after(HOUR)) == 2
-    assert server.schedule.report == BackupReport(HOUR, server.now)
+    assert server.schedule.report == BackupReport(HOUR, server.now, mark="")
 
 
 async def test_a_lower_keep_frees_room_while_backups_fail(server, monkeypatch):
@@ -191,7 +189,7 @@ async def test_the_oldest_make_room_unless_that_would_not_help(server, monkeypat
     assert server.schedule.report.is_failing
     disk_with_room(monkeypatch, server, 300_000_000 + int(4.5 * size))
     assert (await server.after(5))[:-1] == before[2:]
-    assert server.schedule.report == BackupReport(HOUR, server.now)
+    assert server.schedule.report == BackupReport(HOUR, server.now, mark="")
 
 
 @pytest.mark.parametrize("is_elsewhere", [False, True])
@@ -204,7 +202,7 @@ async def test_room_is_left_only_on_the_disk_of_the_log(server, monkeypatch, is_
 def kept_after(times, files=()):
     for now in times:
         files = newest_first([*files, Stored(str(now), 1, now)], now)
-        files = [each for each in files if each not in surplus(files, 24, 7)]
+        files = [each for each in files if each not in surplus(files, 24, 7, HOUR)]
     return files
 
 

@@ -119,6 +119,8 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "GetSecrets": {},
     "BeginSecretChange": {"kind": secrets_pb2.SECRET_KIND_AUTHORITY},
     "ChangeGossipKey": {"action": "KEY_ACTION_INSTALL", "key": bytes(32)},
+    "ChangeBackupKey": {"key": "age1"},
+    "GetRecoveryMark": {},
     "GetOverview": {},
     "ListServiceHealth": {},
     "ListNodeHealth": {},
@@ -206,7 +208,7 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
     assert not world.gossip.user_events
     if method == "CreateInvitation" or "Admitted" in method or "Maintenance" in method:  # these have tests of their own
         return
-    if method in ("BeginSecretChange", "ChangeGossipKey"):  # see test_secrets.py
+    if method in ("BeginSecretChange", "ChangeGossipKey", "ChangeBackupKey", "GetRecoveryMark"):  # see test_secrets.py
         return
     with acting_for(MANAGEMENT):
         answer = await first_answer(world, method)

@@ -1,4 +1,4 @@
-"""``/v1/operator/secrets``: changes of the gossip key and of the authority (docs/design/admission.md). Consul has no such endpoints."""
+"""``/v1/operator/secrets``: changes of the secrets of a cluster (docs/design/admission.md). Consul has no such endpoints."""
 
 from __future__ import annotations
 
@@ -11,13 +11,14 @@ from rostra.common.access.levels import Resource
 from rostra.common.model.admission import fingerprint_of, is_before_reports
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
-from rostra.common.role_clients.secrets import Follower, SecretKind, SecretsStatus
+from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
 from rostra.errors import Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
 from rostra.gateway.api.base.rights import ACL_WRITE, READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.bodies import Body, decode_body
 from rostra.gateway.http.request import Request
 from rostra.views.callers import present_caller
 
@@ -39,8 +40,34 @@ class ChangeRecord(Struct, rename="pascal"):
     waiting: Sequence[WaitingRecord]
 
 
+class SavingRecord(Struct, rename="pascal"):
+    """A living server. ``current``: its newest backup has the present members and secrets. ``older``: it has version 0.4, which saves only
+    by the clock. ``own_key`` is the end of its setting ``backup.seal_to``, if it has that."""
+
+    node: str
+    saves: bool
+    current: bool
+    failing: bool
+    older: bool
+    own_key: str
+
+
+class BackupsRecord(Struct, rename="pascal"):
+    """``key`` is the public key to which servers without an ``own_key`` seal backups; empty: none."""
+
+    key: str
+    servers: Sequence[SavingRecord]
+
+
+class BackupKeyBody(Body):
+    """``PUT /v1/operator/secrets/backup-key``. ``key`` is the public half, which begins with ``age1``."""
+
+    key: str = ""
+
+
 class SecretsRecord(Struct, rename="pascal"):
-    """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3."""
+    """``fingerprint`` is the SHA-256 of the present authority. ``older_clients`` are the living ones of version 0.3. A leader
+    of version 0.4 reports no ``backups``."""
 
     epoch: int
     fingerprint: str
@@ -48,6 +75,7 @@ class SecretsRecord(Struct, rename="pascal"):
     older_clients: Sequence[str]
     gossip_key: ChangeRecord
     authority: ChangeRecord
+    backups: BackupsRecord | UnsetType = UNSET
 
 
 class SecretsEndpoints(Subject):
@@ -60,6 +88,8 @@ class SecretsEndpoints(Subject):
             route("PUT", f"{path}/gossip-key", "Begins to change the gossip key.", partial(self.begin, SecretKind.GOSSIP_KEY),
                   (Right(Resource.KEYRING, WRITE),)),
             route("PUT", f"{path}/authority", "Begins to change the authority.", partial(self.begin, SecretKind.AUTHORITY), ACL_WRITE),
+            route("PUT", f"{path}/backup-key", "Changes the key to which backups are sealed.", self.change_backup_key, ACL_WRITE,
+                  body=BackupKeyBody),
         ]  # fmt: skip
 
     async def status(self, request: Request) -> Answer:
@@ -68,11 +98,21 @@ class SecretsEndpoints(Subject):
     async def begin(self, kind: SecretKind, request: Request) -> Answer:
         return await self._answer(request, self._backends.secrets.begin(kind))
 
+    async def change_backup_key(self, request: Request) -> Answer:
+        try:
+            status = await self._backends.secrets.change_backup_key(decode_body(request.body, BackupKeyBody).key)
+        except Unsupported:
+            raise Conflict("the backup key can be changed when all servers have version 0.5: upgrade the older ones") from None
+        return self._render(request, status)
+
     async def _answer(self, request: Request, call: Awaitable[SecretsStatus]) -> Answer:
         try:
             status = await call
         except Unsupported:
             raise Conflict(await self._too_old()) from None
+        return self._render(request, status)
+
+    def _render(self, request: Request, status: SecretsStatus) -> Answer:
         if not status.epoch:
             raise Conflict(status.refusal)
         followers = status.followers
@@ -80,7 +120,8 @@ class SecretsEndpoints(Subject):
         authority = ChangeRecord(status.authority_step or 2, 2, [_waiting(each) for each in followers if not each.has_authority])
         older = [each.name for each in followers if each.is_older]
         fingerprint = fingerprint_of(status.authority).hex()
-        return self._json(request, SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority))
+        backups = UNSET if status.backup_key is None else BackupsRecord(status.backup_key, [*map(_saving, status.saving_servers)])
+        return self._json(request, SecretsRecord(status.epoch, fingerprint, len(followers), older, keys, authority, backups))
 
     async def _too_old(self) -> str:
         """The server has not judged the token, so only this agent's rules decide which names it may see."""
@@ -89,6 +130,10 @@ class SecretsEndpoints(Subject):
         older = (each.name for each in members if is_server(each.tags, self._settings.datacenter) and is_before_reports(each.tags))
         names = ", ".join(name for name in older if caller is None or caller.allows(Resource.NODE, READ, name))
         return f"the secrets can be changed when all servers have version 0.4: upgrade {names or 'the older ones'}"
+
+
+def _saving(server: SavingServer) -> SavingRecord:
+    return SavingRecord(server.name, server.saves, server.is_current, server.is_failing, server.is_older, server.own_key)
 
 
 def _waiting(follower: Follower) -> WaitingRecord:

@@ -1,0 +1,44 @@
+"""The key to which servers seal backups, and how the backups of each server follow the secrets. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from msgspec.structs import replace
+
+from rostra.common.backup.schedule import SEAL_TAG, report_in, saves_only_by_clock, short_key
+from rostra.common.model.admission import Heritage
+from rostra.common.model.members import Member
+from rostra.common.role_clients.secrets import SavingServer
+from rostra.errors import BadRequest, Conflict
+
+
+def saving_servers(living: Iterable[Member], mark: str) -> list[SavingServer]:
+    """What the servers announce, in order of name. ``mark`` is the present recovery mark."""
+    found = []
+    for server in sorted(living, key=lambda each: each.name):
+        report = report_in(server.tags)
+        found.append(
+            SavingServer(
+                name=server.name,
+                saves=report is not None,
+                is_current=report is not None and report.mark == mark,
+                is_failing=report is not None and report.is_failing,
+                is_older=saves_only_by_clock(server.tags),
+                own_key=server.tags.get(SEAL_TAG, ""),
+            )
+        )
+    return found
+
+
+def with_backup_key(secrets: Heritage, key: str, servers: Sequence[SavingServer]) -> Heritage:
+    """Raises ``Conflict`` if the setting of a server would keep another key in use."""
+    from rostra.common.backup.seal import public_key  # only this change pays for it
+
+    try:
+        public_key(key)
+    except ValueError as error:
+        raise BadRequest(f"key: {error}", field="key") from None
+    if others := [each.name for each in servers if each.own_key not in ("", short_key(key))]:
+        raise Conflict(f"the setting backup.seal_to comes before the key of the cluster: remove it on {', '.join(others)}, and restart")
+    return replace(secrets, seal_to=key.lower())

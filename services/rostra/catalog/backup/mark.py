@@ -1,0 +1,18 @@
+"""The recovery mark: a digest of what a recovery after a total loss must bring back (docs/design/catalog.md#the-schedule)."""
+
+from __future__ import annotations
+
+import hashlib
+
+import msgspec
+
+from rostra.catalog.serving.parts import CatalogParts
+
+
+def recovery_mark(parts: CatalogParts) -> str:
+    """The mark of the secrets, members, invitations and management tokens. It is the same on all servers at one log index, and reveals
+    no secret. Empty unless the cluster admits its nodes."""
+    if (heritage := parts.heritage()) is None:
+        return ""
+    credentials = parts.driver.state.store.access.tokens.credentials_digest
+    return hashlib.sha256(msgspec.json.encode((heritage, hex(credentials)))).hexdigest()[:12]

@@ -1,0 +1,87 @@
+"""``rostra rotate backup-key``: a new key for sealed backups. The private half is on disk before any server seals to it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from rostra.cli.commands.rotate import PATH, wait_for_backup
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.http_api import Api
+from rostra.cli.output import complain, print_line, reason_of
+from rostra.common.backup.seal import new_key, private_keys, public_key
+from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
+from rostra.common.durable import replace_file
+from rostra.errors import BadRequest, Conflict
+
+
+def run(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "rotate backup-key",
+        """
+        Adds a new key to FILE, makes all servers seal their backups to it, and waits until they have saved one. The former keys stay in
+        FILE, because earlier backups need them. FILE is created if it is missing. Keep it away from the servers.
+
+        It needs a secure cluster. Otherwise, use the setting backup.seal_to.
+        """,
+        arguments="[FILE]",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.value("to", "The public half (age1…) of a key that you have already, instead of FILE.", metavar="key")
+    options = parser.parse(arguments)
+    if bool(options.arguments) == bool(options.to):
+        raise BadRequest("Expected either FILE, which gets a new key, or -to with the public half of a key")
+    api = Api(options)
+    change(api, Path(options.arguments[0]) if options.arguments else None, options.to or "")
+    wait_for_backup(api)
+
+
+def change(api: Api, file: Path | None, to: str = "") -> None:
+    """Makes the cluster seal to a new key in ``file``, or without a file to the public key ``to``. Returns when the log has the key.
+    Raises ``Conflict`` or ``Refused`` if a server would not follow."""
+    if file is None:
+        try:
+            public_key(to)
+        except ValueError as error:  # it may be the private half, which must not be sent
+            raise BadRequest(f"-to: {error}") from None
+    else:
+        before = api.get(PATH, "reading the state of the secrets", dict).get("Backups")
+        if before is None:
+            raise Conflict("The backup key can be changed when the leader has version 0.5: upgrade the servers")
+        if own := [each["Node"] for each in before["Servers"] if each["OwnKey"]]:
+            raise Conflict(f"The setting backup.seal_to comes before the key of the cluster: remove it on {', '.join(own)}, and restart")
+        to = _add_key(file)
+        print_line(f"Added a new key to {file}. Keep the whole file: earlier backups need the former keys.")
+    answer = api.ask("PUT", f"{PATH}/backup-key", "changing the backup key", body=json.dumps({"Key": to}).encode())
+    print_line(f"New backups are sealed to {to}.")
+    if older := [each["Node"] for each in json.loads(answer.body)["Backups"]["Servers"] if each["Older"]]:
+        complain(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")
+
+
+def _add_key(file: Path) -> str:
+    """Returns the public half. A file that has anything but keys stays as it is."""
+    text, recipient = new_key()
+    try:
+        former = _keys_in(file)
+        replace_file(file.resolve(), (former + text).encode())
+    except OSError as error:
+        raise BadRequest(f"Error writing the key: {file}: {reason_of(error)}") from None
+    except ValueError as error:
+        raise BadRequest(f"{file} is no file of backup keys: {error}") from None
+    return recipient
+
+
+def _keys_in(file: Path) -> str:
+    """The text of the file, with plain line ends; empty if it is missing or blank."""
+    if not file.exists():
+        return ""
+    if not file.is_file() or file.stat().st_size > MAX_KEY_FILE_BYTES:
+        raise ValueError("it is too large, or no regular file")
+    data = file.read_bytes()
+    text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+    if not text.strip():
+        return ""
+    private_keys(text)
+    return "".join(f"{line}\n" for line in text.splitlines())
