@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from pathlib import Path
 
@@ -9,7 +10,7 @@ import pytest
 
 from rostra.catalog.backup.destinations import BucketDestination
 from tests.process.gossip.test_auto_join import KEY_ID, NO_METADATA, REGION, SECRET, client_of, endpoint  # noqa: F401 (a fixture)
-from tests.process.harness.deployment import six_processes
+from tests.process.harness.deployment import durable_agent, six_processes
 from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.process
@@ -60,6 +61,28 @@ def test_backups_begin_when_the_bucket_exists_and_the_status_tells(variables: di
         assert "Restored" in node.cli("snapshot", "restore", str(tmp_path / "file"))
     finally:
         node.stop()
+
+
+def test_after_each_total_loss_the_command_asks_and_the_restored_cluster_continues(tmp_path: Path) -> None:
+    place, cluster = tmp_path / "place", ""
+    for life in range(3):
+        (folder := tmp_path / str(life)).mkdir()
+        node = durable_agent(folder, f"-backup-to={place}")
+        try:
+            node.start()
+            eventually(lambda life=life: len({each.name[:12] for each in place.glob("*.snap")} - {"by-hand.snap"}) == life + 1, SOON_S)
+            if life:
+                refusal = node.program.run(folder, "snapshot", "inspect", str(place))
+                assert (refusal.returncode, "2 unrelated clusters" in refusal.stderr) == (1, True), refusal.stderr
+                (lost,) = (line.split()[-1] for line in refusal.stderr.splitlines() if f"cluster {cluster[:8]}" in line)
+                node.cli("snapshot", "restore", lost)
+            assert node.api.put(f"/v1/kv/{life}", "value").is_success
+            node.cli("snapshot", "save", str(place / "by-hand.snap"))
+            cluster = json.loads(node.cli("snapshot", "inspect", "-format=json", str(place)))["Meta"]["Cluster"]
+            node.cli("snapshot", "restore", str(place))
+            assert node.api.get("/v1/kv/?keys").json() == [str(each) for each in range(life + 1)]
+        finally:
+            node.stop()
 
 
 def test_an_object_that_comes_back_changed_is_removed(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:

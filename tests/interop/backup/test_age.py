@@ -24,6 +24,9 @@ def test_each_opens_the_file_of_the_other(size, tmp_path):
     assert run("age", "-d", "-i", tmp_path / "key", data=b"".join(seal([data], recipient))) == data
     theirs = run("age", "-r", new_key()[1], "-r", recipient, data=data)
     assert b"".join(unseal([theirs], private_keys(text))) == data
+    armored = run("age", "-a", "-r", recipient, data=data)
+    pieces = (armored[start : start + 9999] for start in range(0, len(armored), 9999))
+    assert b"".join(unseal(pieces, private_keys(text))) == data
 
 
 def test_each_reads_the_key_of_the_other():

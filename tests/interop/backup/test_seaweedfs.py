@@ -13,7 +13,12 @@ from pathlib import Path
 import httpx
 import pytest
 
-from rostra.common.backup.places import Bucket
+from rostra.catalog.backup.destinations import BucketDestination
+from rostra.common.backup.archive import ArchiveWriter, Meta
+from rostra.common.backup.places import START_BYTES, Bucket
+from rostra.common.backup.seal import new_key, seal
+from rostra.common.backup.sources import open_backup
+from rostra.errors import BadRequest
 from tests.process.harness.deployment import durable_agent
 from tests.process.harness.program import prepared_rostra
 from tests.support.ports import free_port
@@ -21,7 +26,7 @@ from tests.support.waiting import eventually
 
 WEED = Path(os.environ.get("ROSTRA_SEAWEEDFS", "/opt/rostra-seaweedfs"), "bin", "weed")
 SOON_S = 90.0
-KEYS = {"admin": ["Admin", "Read", "List", "Write"], "server": ["Read", "List", "Write"]}
+KEYS = {"admin": ["Admin", "Read", "List", "Write"], "server": ["Read", "List", "Write"], "reader": ["Read"]}
 
 pytestmark = [pytest.mark.process, pytest.mark.skipif(not WEED.exists(), reason="needs SeaweedFS from tests/interop/backup/install")]
 
@@ -109,6 +114,44 @@ def test_backups_go_on_while_deleting_is_denied_and_commands_read_them(variables
         eventually(lambda: count() == 1 and verdict().startswith("passing"), SOON_S)
     finally:
         node.stop()
+
+
+def test_a_prefix_stands_for_its_newest_file_and_an_object_needs_no_list(variables: dict[str, str], tmp_path: Path) -> None:
+    s3, (key, recipient), state = with_bucket("mixed"), new_key(), os.urandom(3 * START_BYTES)
+    (tmp_path / "key").write_text(key)
+    files = {}
+    for name, index in (("nightly.gz", 9), ("copied-later.snap", 5), ("dc1-aaaaaaaa-s1-20260101T000000Z.snap.age", 7)):
+        meta = Meta(id="1", cluster="aaaaaaaa-1", datacenter="dc1", index=index, term=1, time="2026-01-01T00:00:00Z", software="rostra")
+        files[name] = b"".join(ArchiveWriter(meta).consuls_file([state], len(state)))
+        s3.put_object(Bucket="mixed", Key=f"east/{name}", Body=b"".join(seal([files[name]], recipient)))
+
+    def read(source: str) -> tuple[str, bytes]:
+        with open_backup(source, str(tmp_path / "key")) as (name, parts):
+            return name, b"".join(parts)
+
+    newest = "s3://mixed/east/nightly.gz"
+    assert read("s3://mixed/east") == (newest, files["nightly.gz"])
+    use_keys(tmp_path, "reader")
+    assert read(newest) == (newest, files["nightly.gz"])
+    with pytest.raises(BadRequest, match=r"AccessDenied.*ListObjects"):
+        read("s3://mixed/east/")
+
+
+def test_a_put_over_https_is_plain(variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only over HTTPS does botocore choose aws-chunked. The request is looked at before it is sent."""
+    monkeypatch.setenv("AWS_ENDPOINT_URL", variables["AWS_ENDPOINT_URL"].replace("http:", "https:"))
+    bucket, sent = BucketDestination("plain", ""), {}
+
+    def look(request, **_):
+        sent.update({name.lower(): value for name, value in request.headers.items()})
+        raise InterruptedError
+
+    bucket._connect().meta.events.register("before-send.s3.PutObject", look)
+    with bucket.draft("") as draft, pytest.raises(InterruptedError):  # noqa: PT012 (the draft is the body)
+        draft.write(b"abc")
+        bucket.publish(draft, "name")
+    assert (int(sent["content-length"]), sent["content-md5"]) == (3, b"kAFQmDzST7DWlj99KOF/cg==")
+    assert not [name for name in sent if "checksum" in name or "trailer" in name or "encoding" in name]
 
 
 def test_attempts_keep_no_memory_and_find_changed_keys(variables: dict[str, str], tmp_path: Path) -> None:

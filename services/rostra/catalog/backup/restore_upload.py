@@ -98,10 +98,12 @@ async def restore(
         await _read(chunks, reader, maker, spool)
         await asyncio.to_thread(require_memory, reader.summary)
         revived = named_records(names, maker.access) if names else []
-        terms = admitting and replace(_terms(admitting, reader.meta), revived=by_id(revived))
-        origin = terms and admitting and origin_of(terms, state().store.access.heritage or admitting.heritage)
-        if origin is Origin.THIS and terms and terms.revived and not terms.revives_tokens:
-            require_auth_methods(revived, terms.revived, state().store.access)
+        terms, origin = None, None
+        if admitting is not None:
+            terms = replace(_terms(admitting, reader.meta), revived=by_id(revived))
+            origin = origin_of(terms, state().store.access.heritage or admitting.heritage)
+            if origin is Origin.THIS and terms.revived and not terms.revives_tokens:
+                require_auth_methods(revived, terms.revived, state().store.access)
         ancestors = _new_ancestors(reader.meta, maker.access, origin, known=(own_cluster, *state().ancestors))
         source = reader.meta.id[:80]
         log.info("restoring a backup", extra={"snapshot": source, "temporary_bytes": spool.size, "folder": tempfile.gettempdir()})

@@ -124,7 +124,7 @@ class ChangeList:
             next=self._next,
             per_step=self._per_step,
             hides_authors=self._hides_authors,
-            restore=self._restore and self._restore_row(self._restore),
+            restore=self._restore_row(self._restore) if self._restore else None,
         )
 
     def _count(self, ring: Sequence[AnyEffect], matches_all: bool) -> Iterator[None]:

@@ -58,7 +58,7 @@ class SnapshotClient(ServerClient):
     ) -> AsyncGenerator[RestoreProgress | Restored]:
         """Sends a whole file. Then yields the progress, and the result at the end. Closing it before that cancels the restore."""
         first = snapshot_pb2.RestoreSnapshotRequest(
-            wants_progress=True, revives_tokens=revives_tokens, revived=revived and snapshot_pb2.RevivedRecords(**asdict(revived))
+            wants_progress=True, revives_tokens=revives_tokens, revived=snapshot_pb2.RevivedRecords(**asdict(revived)) if revived else None
         )
         call = await self._servers.ask(partial(self._begin_restore, first), Repeat.NEVER)
         try:
