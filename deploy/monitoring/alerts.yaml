@@ -158,6 +158,14 @@ groups:
           summary: "The newest backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old."
           runbook: docs/guides/operate/monitoring.md#rostrabackupold
 
+      - alert: RostraBackupOutdated
+        expr: min by (job) (rostra_backup_lag_seconds{job=~"rostra.*"}) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backups of {{ $labels.job }} have lacked a change of members or secrets for {{ $value | humanizeDuration }}."
+          runbook: docs/guides/operate/monitoring.md#rostrabackupoutdated
+
       - alert: RostraDiskLow
         expr: |
           min by (job, instance) (rostra_disk_free_bytes{job=~"rostra.*"} / rostra_disk_size_bytes)

@@ -76,6 +76,10 @@ CASES: dict[str, tuple[list[str], list[str]]] = {
         [f"rostra_backup_interval_seconds 600; {LAST_BACKUP} 1"],
         [f"rostra_backup_interval_seconds 600; {LAST_BACKUP} 1; {LAST_BACKUP},instance=b 0+60"],
     ),
+    "RostraBackupOutdated": (
+        ["rostra_backup_lag_seconds 0+60"],
+        ["rostra_backup_lag_seconds 300", "rostra_backup_lag_seconds 0+60; rostra_backup_lag_seconds,instance=b 0"],
+    ),
     "RostraDiskLow": ([f"{DISK} 9", f"{DISK} NaN"], [f"{DISK} 11"]),
     "RostraEtcdUnreachable": (["rostra_etcd_answer_age_seconds 0+60"], ["rostra_etcd_answer_age_seconds 9"]),
     "RostraEtcdSpaceLow": ([f"{ETCD} 81"], [f"{ETCD} 79"]),

@@ -29,7 +29,7 @@ class Agent:
             raise answer
         return answer
 
-    def ask(self, *arguments: object) -> SimpleNamespace:
+    def ask(self, *arguments: object, **options: object) -> SimpleNamespace:
         return SimpleNamespace(body=json.dumps(self.get()))
 
 

@@ -20,6 +20,7 @@ One HTML page for every path below ``ui_config.content_path``, and the files tha
 ``certificates`` the certificates that end soon
 ``status``       asks for the facts of ``rostra status``
 ``verdicts``     judges them, and says what to do
+``backups``      judges whether the newest backup would bring the cluster back
 ``troubles``     judges what the processes and the other nodes report of themselves
 ``places``       the coordinates of all nodes
 ``watch``        a list as a stream of events

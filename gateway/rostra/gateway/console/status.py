@@ -17,10 +17,12 @@ from rostra.common.model.processes import NodeProcess
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.catalog import ReadOptions
 from rostra.common.role_clients.gossip import LAN
+from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import PermissionDenied, RostraError, Unavailable
 from rostra.gateway.api.base.rights import UNCHECKED
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.console import verdicts
+from rostra.gateway.console.backups import needs_mark, of_backups
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.hidden import hidden_from
 from rostra.gateway.console.messages import Fields
@@ -139,7 +141,16 @@ class Status(Subject):
         servers = [each for each in known if is_server(each.tags, self._settings.datacenter)]
         if len(visible(servers, request)) < len(servers):
             return verdicts.forbidden("node:read on the servers")
-        return verdicts.of_backups(servers, time.time())
+        present = await self._recovery_mark() if needs_mark(servers) else RecoveryMark()
+        return of_backups(servers, time.time(), present)
+
+    async def _recovery_mark(self) -> RecoveryMark | None:
+        """None if no server tells it in time."""
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return await self._backends.secrets.recovery_mark()
+        except (RostraError, TimeoutError):
+            return None
 
 
 async def _in_time(judge: Awaitable[Verdict]) -> Verdict:

@@ -11,9 +11,7 @@ from msgspec import Struct
 
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.permissions import Permissions
-from rostra.common.backup.schedule import report_in
-from rostra.common.durations import format_duration
-from rostra.common.model.members import Member, MemberStatus
+from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
 from rostra.errors import FOR_CLIENTS
 from rostra.gateway.console.messages import Fields
@@ -26,8 +24,6 @@ DISK_LOW_SHARE: Final = 0.1
 DISK_PLENTY_BYTES: Final = 3000 * MB
 """With this much room, a low share is no problem."""
 INODES_LEAST: Final = 100
-BACKUP_GRACE_S: Final = 60
-"""A backup is overdue after two intervals and this time, which is for clocks that differ."""
 MOST_NAMES: Final = 3
 """Of nodes in one verdict."""
 FORBIDDEN: Final = "The token may not see this."
@@ -157,32 +153,6 @@ def of_certificates(found: Fields, *, sees_all: bool) -> Verdict:
 def _ending(row: Fields) -> str:
     when = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(row["ends_ms"] // 1000))
     return f"ended on {when}" if row["state"] == State.CRITICAL else f"ends on {when}"
-
-
-def of_backups(servers: Sequence[Member], now_s: float) -> Verdict:
-    """For the scheduled backups of the living ones among the datacenter's ``servers``."""
-    living = [each for each in servers if each.status is MemberStatus.ALIVE]
-    reports = {each.name: report for each in living if (report := report_in(each.tags))}
-    if not reports:
-        if not living or any(report_in(each.tags) for each in servers if each.status is MemberStatus.FAILED):
-            return unanswered("gossip shows no living server that could tell")
-        return Verdict(State.PASSING, "Off: no server has -backup-to.")
-    ages = {name: now_s - each.last_s for name, each in reports.items() if each.last_s is not None}
-    recent = {name for name, age_s in ages.items() if abs(age_s) <= 2 * reports[name].interval_s + BACKUP_GRACE_S}
-    text = f"The last one is {_age(min(ages.values()))} old." if ages else "None is known."
-    if behind := sorted(name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)):
-        text += f" Failing or overdue on {', '.join(behind[:MOST_NAMES])}."
-        return Verdict(State.WARNING if recent else State.CRITICAL, text, 'Look for "scheduled backup failed" in the log there.')
-    if not ages:
-        return Verdict(State.UNKNOWN, text, "Ask again when the servers have a leader.")
-    if untidy := sorted(name for name, each in reports.items() if each.cannot_delete):
-        text += f" Old ones cannot be deleted by {', '.join(untidy[:MOST_NAMES])}."
-        return Verdict(State.WARNING, text, 'Look for "old backups cannot be deleted" in the log there.')
-    return Verdict(State.PASSING, f"{text} Servers that have a recent one: {len(recent)} of {len(living)}.")
-
-
-def _age(seconds: float) -> str:
-    return format_duration(max(0, int(seconds)) if seconds < 60 else seconds // 60 * 60)
 
 
 class OwnToken(Struct, frozen=True):

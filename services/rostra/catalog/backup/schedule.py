@@ -89,6 +89,10 @@ class BackupSchedule:
         self._outdated_at: float | None = None
         """When this server noticed the oldest change that no backup has, by ``time.monotonic``."""
         self._pause_ends_at = 0.0
+        self._store = parts.driver.state.store
+        """A restore replaces this object."""
+        self._is_restored = False
+        """Whether that has happened since the files were first listed. Then not even a plain file is known to be current."""
 
     async def run(self, is_ready: Callable[[], bool]) -> None:
         """Runs until cancelled. No failure ends it."""
@@ -116,6 +120,7 @@ class BackupSchedule:
         try:
             if self._prefix != (prefix := self._own_prefix()):
                 self._prefix, self._regular_s, self._saved = prefix, None, None
+                self._store, self._is_restored = self._parts.driver.state.store, False
                 self._show(self.report._replace(last_s=None, mark=OUTDATED, sealed_to=""))
             stored: list[Stored] = []
             with suppress(Exception):  # saving needs no list, and cleaning up reports the error
@@ -141,6 +146,8 @@ class BackupSchedule:
 
     def _note_change(self) -> None:
         """A change that is undone still counts, because another server may have saved it."""
+        if self._store is not (store := self._parts.driver.state.store):
+            self._store, self._is_restored, self._saved = store, True, None
         if self._saved != self._content():
             self._saved = None
             self._show(self.report._replace(mark=OUTDATED))
@@ -168,7 +175,7 @@ class BackupSchedule:
         past = [each for each in files if each.time_s <= self._clock()]
         self._regular_s = regular(past, self.report.interval_s)[0].time_s if past else None
         self._show(self.report._replace(last_s=past[0].time_s if past else None))
-        if past and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
+        if past and not self._is_restored and self._content() == _Content() and not files[0].name.endswith(SEALED_ENDING):
             self._note_saved(_Content())
 
     def _cluster_prefix(self) -> str:
@@ -218,6 +225,7 @@ class BackupSchedule:
             raise NotReady("this server has just got the log of another cluster")
         began_at, now_s, content = time.monotonic(), int(self._clock()), self._content()
         time_s = max([now_s, *(each.time_s + 1 for each in earlier if each.time_s < now_s + AHEAD_S)])
+        self._note_change()
         recipient, heritage = sealing(parts, may_seal=True)
         name, sealer = file_name(self._prefix, time_s, is_sealed=bool(recipient)), Sealer(recipient) if recipient else None
         backup = Backup(parts.driver.state, parts.driver.cluster_id, parts.identity.datacenter, in_consuls_format=True, heritage=heritage)

@@ -13,6 +13,7 @@ from rostra.cli.output import complain, print_line, reason_of
 from rostra.common.backup.seal import new_key, private_keys, public_key
 from rostra.common.backup.sources import MAX_KEY_FILE_BYTES
 from rostra.common.durable import replace_file
+from rostra.common.text_files import as_utf8
 from rostra.errors import BadRequest, Conflict
 
 
@@ -79,8 +80,7 @@ def _keys_in(file: Path) -> str:
         return ""
     if not file.is_file() or file.stat().st_size > MAX_KEY_FILE_BYTES:
         raise ValueError("it is too large, or no regular file")
-    data = file.read_bytes()
-    text = data.decode("utf-16" if data.startswith((b"\xff\xfe", b"\xfe\xff")) else "utf-8-sig", "replace")
+    text = as_utf8(file.read_bytes()).decode("utf-8-sig", errors="replace")
     if not text.strip():
         return ""
     private_keys(text)

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from prometheus_client import REGISTRY
 
 from rostra.catalog.backup import schedule
+from rostra.catalog.backup.restore_upload import restore
 from rostra.catalog.backup.retention import DAY_S, newest_first, surplus
 from rostra.catalog.backup.schedule import BackupSchedule
 from rostra.catalog.backup.sealing import sealing
@@ -45,6 +46,14 @@ class Server:
 @pytest.fixture
 def server(near, tmp_path):
     return Server(near, tmp_path)
+
+
+async def restored(world, file: bytes) -> None:
+    async def chunks():
+        yield file
+
+    async for _ in restore(chunks(), lambda: world.role.driver.state, world.role.writes.write, None):
+        pass
 
 
 def shown_time():
@@ -139,6 +148,23 @@ async def test_a_server_that_seals_gives_its_secrets_to_no_plain_file(server, ow
     assert sealing(parts, may_seal=False) == ("", None if used else HERITAGE)
 
 
+async def test_a_new_setting_makes_a_backup_at_once(server):
+    await server.after(0)
+    for text, seal_to in (new_key(), (KEY, RECIPIENT), ("", "off")):
+        server.parts = replace(server.parts, seal_to=seal_to)
+        server.restart()
+        parts = [(server.folder / (await server.after(0))[-1]).read_bytes()]
+        list(SnapshotReader().read(unseal(parts, private_keys(text)) if text else parts))
+        assert server.schedule.report.sealed_to == (seal_to if text else "")
+
+
+async def test_a_restore_makes_a_backup_at_once(server, near):
+    (first,) = await server.after(0)
+    await restored(near, (server.folder / first).read_bytes())
+    assert len(await server.after(1)) == 2
+    assert not server.schedule.is_due()
+
+
 @pytest.mark.parametrize("refused", ["delete", "files"])
 async def test_what_cannot_be_cleaned_up_stops_no_backup(server, refused, caplog):
     (locked,) = await server.after(0)
@@ -229,7 +255,12 @@ async def test_no_backup_has_no_time(server, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    "report", [BackupReport(1), BackupReport(HOUR, 1_800_000_000, is_failing=True), BackupReport(1, 2, cannot_delete=True)]
+    "report",
+    [
+        BackupReport(1),
+        BackupReport(HOUR, 1_800_000_000, is_failing=True),
+        BackupReport(1, 2, cannot_delete=True, mark="ab", sealed_to=RECIPIENT),
+    ],
 )
 def test_the_tag_has_the_report(report):
     assert report_in({"backup": report.tag_value}) == report

@@ -11,8 +11,10 @@ from rostra.common.access.rules import Rule
 from rostra.common.model.autopilot import AutopilotConfiguration
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.processes import NodeProcess, ProcessState
+from rostra.common.role_clients.secrets import RecoveryMark
 from rostra.errors import Unavailable
 from rostra.gateway.console import lists, status, verdicts
+from rostra.gateway.console.backups import needs_mark, of_backups
 from rostra.gateway.console.certificates import certificates
 from rostra.gateway.console.cluster import by_autopilot, by_gossip
 from rostra.gateway.console.verdicts import MB, OwnToken, State, Verdict
@@ -124,7 +126,36 @@ def backing_up(*tags, last=MemberStatus.ALIVE):
     ],
 )
 def test_backups(servers, expected, said):
-    verdict = verdicts.of_backups(servers, 10_000)
+    verdict = of_backups(servers, 10_000, RecoveryMark())
+    assert verdict.state == expected
+    assert said in verdict.text
+
+
+KEY, OTHER_KEY = "age1" + "q" * 58, "age1" + "z" * 58
+CURRENT = {"backup": f"3600:9000:ok:has=ab,{KEY}", "epoch": "1"}
+OF_0_4 = {"backup": "3600:8000:ok", "epoch": "1", "build": "0.4.0"}
+OPEN = {"backup": f"3600:9000:ok:has=,{KEY}", "seal": KEY[-8:]}
+
+
+@pytest.mark.parametrize(
+    ("tags", "mark", "expected", "said"),
+    [
+        ([CURRENT, CURRENT, {}], "ab", "passing", f"It is sealed to {KEY}."),
+        ([CURRENT], "cd", "warning", "present members and secrets is known yet on s0."),
+        ([CURRENT, {"backup": "3600:9000:ok:has=-,"}], "ab", "warning", "yet on s1."),
+        ([CURRENT], None, "unknown", "No server has confirmed"),
+        ([CURRENT, {"seal": OTHER_KEY[-8:]}], "ab", "warning", "age1…qqqqqqqq on s0; age1…zzzzzzzz on s1."),
+        ([CURRENT, {"seal": KEY[-8:]}], "ab", "passing", "1 of 2"),
+        ([CURRENT, OF_0_4], "ab", "passing", "Those of s1 may lack"),
+        ([OF_0_4], None, "unknown", "only by the clock"),
+        ([OPEN, OPEN], None, "passing", f"It is sealed to {KEY}."),
+        ([OPEN, {}], None, "warning", "none on s1"),
+        ([OPEN, {"backup": "3600:9000:ok:has=-,"}], None, "warning", "present backup key"),
+    ],
+)
+def test_backups_pass_only_with_the_present_secrets_and_one_key(tags, mark, expected, said):
+    servers = [with_tags(f"s{number}", **{"build": "0.5.0", **each}) for number, each in enumerate(tags)]
+    verdict = of_backups(servers, 10_000, (mark and RecoveryMark(mark, KEY)) if needs_mark(servers) else RecoveryMark())
     assert verdict.state == expected
     assert said in verdict.text
 

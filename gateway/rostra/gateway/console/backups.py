@@ -1,0 +1,85 @@
+"""The verdict ``backups``: whether the newest backup would bring this cluster back. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from rostra.common.backup.schedule import NOT_SEALED, OUTDATED, SEAL_TAG, BackupReport, report_in, saves_only_by_clock, short_key
+from rostra.common.durations import format_duration
+from rostra.common.model.admission import epoch_of
+from rostra.common.model.members import Member, MemberStatus
+from rostra.common.role_clients.secrets import RecoveryMark
+from rostra.gateway.console.verdicts import MOST_NAMES, State, Verdict, unanswered
+
+GRACE_S: Final = 60
+"""A backup is overdue after two intervals and this time, which is for clocks that differ."""
+SAVE_BY_HAND: Final = "Until all servers have version 0.5, run rostra snapshot save after each change of members or secrets."
+
+
+def needs_mark(servers: Sequence[Member]) -> bool:
+    """Whether the verdict depends on the log. It does in a secure cluster whose servers save after changes."""
+    reports = [(each, report) for each in servers if each.status is MemberStatus.ALIVE and (report := report_in(each.tags))]
+    return any(report.mark and (report.mark != OUTDATED or epoch_of(server)) for server, report in reports)
+
+
+def of_backups(servers: Sequence[Member], now_s: float, present: RecoveryMark | None) -> Verdict:
+    """For the scheduled backups of the living ones among the datacenter's ``servers``. Gossip lags behind the log, so ``present`` must
+    come from a fresh read. It is None if no server has answered, and empty unless ``needs_mark``."""
+    living = [each for each in servers if each.status is MemberStatus.ALIVE]
+    reports = {each.name: report for each in living if (report := report_in(each.tags))}
+    if not reports:
+        if not living or any(report_in(each.tags) for each in servers if each.status is MemberStatus.FAILED):
+            return unanswered("gossip shows no living server that could tell")
+        return Verdict(State.PASSING, "Off: no server has -backup-to.")
+    ages = {name: now_s - each.last_s for name, each in reports.items() if each.last_s is not None}
+    recent = {name for name, age_s in ages.items() if abs(age_s) <= 2 * reports[name].interval_s + GRACE_S}
+    text = _last_one(reports, ages)
+    if behind := [name for name, each in reports.items() if each.is_failing or (name in ages and name not in recent)]:
+        text += f" Failing or overdue on {_names(behind)}."
+        return Verdict(State.WARNING if recent else State.CRITICAL, text, 'Look for "scheduled backup failed" in the log there.')
+    if not ages:
+        return Verdict(State.UNKNOWN, text, "Ask again when the servers have a leader.")
+    if untidy := [name for name, each in reports.items() if each.cannot_delete]:
+        text += f" Old ones cannot be deleted by {_names(untidy)}."
+        return Verdict(State.WARNING, text, 'Look for "old backups cannot be deleted" in the log there.')
+    if (fault := _of_content(living, reports, present)) is not None:
+        return Verdict(fault.state, f"{text} {fault.text}", fault.advice)
+    text += f" Servers that have a recent one: {len(recent)} of {len(living)}."
+    if present is not None and present.mark and (older := [name for name, each in reports.items() if each.mark is None]):
+        text += f" Those of {_names(older)} may lack the latest members and secrets, because version 0.4 saves only by the clock."
+    return Verdict(State.PASSING, text)
+
+
+def _of_content(living: Sequence[Member], reports: Mapping[str, BackupReport], present: RecoveryMark | None) -> Verdict | None:
+    """None if the newest backups have the present members and secrets, and all servers seal to one key."""
+    if present is None:
+        text = "No server has confirmed that it has the present members and secrets."
+        return Verdict(State.UNKNOWN, text, "Ask again when the servers have a leader, and all have version 0.5.")
+    if all(each.mark is None for each in reports.values()) and any(map(epoch_of, living)):
+        return Verdict(State.UNKNOWN, "It may lack the latest members and secrets: version 0.4 saves only by the clock.", SAVE_BY_HAND)
+    if outdated := [name for name, each in reports.items() if each.mark not in (None, present.mark)]:
+        lacks = "the present members and secrets" if present.mark else "the present backup key, or a restore"
+        advice = "Ask again in a few seconds: the servers save by themselves. A large catalog takes longer."
+        return Verdict(State.WARNING, f"No backup with {lacks} is known yet on {_names(outdated)}.", advice)
+    by_key: dict[str, list[str]] = {}
+    for server in living:
+        if not saves_only_by_clock(server.tags):
+            by_key.setdefault(server.tags.get(SEAL_TAG) or short_key(present.backup_key), []).append(server.name)
+    if len(by_key) > 1:
+        keys = "; ".join(f"{'none' if key == NOT_SEALED else f'age1…{key}'} on {_names(names)}" for key, names in sorted(by_key.items()))
+        advice = "Give all servers the same backup.seal_to. In a secure cluster, remove it, and use rostra rotate backup-key."
+        return Verdict(State.WARNING, f"The servers seal to different keys: {keys}.", advice)
+    return None
+
+
+def _last_one(reports: Mapping[str, BackupReport], ages: Mapping[str, float]) -> str:
+    if not ages:
+        return "None is known."
+    age_s, name = min((age_s, name) for name, age_s in ages.items())
+    age = format_duration(max(0, int(age_s)) if age_s < 60 else age_s // 60 * 60)
+    return f"The last one is {age} old." + (f" It is sealed to {reports[name].sealed_to}." if reports[name].sealed_to else "")
+
+
+def _names(names: Iterable[str]) -> str:
+    return ", ".join(sorted(names)[:MOST_NAMES])
