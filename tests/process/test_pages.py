@@ -52,6 +52,13 @@ def test_a_page_is_true(page: Path, tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout.decode()[-20_000:] + done.stderr.decode()[-5_000:]
 
 
+@pytest.mark.parametrize("name", ["recovery.md", "members.md", "secrets.md"])
+def test_no_recipe_for_an_emergency_is_only_shown(name: str) -> None:
+    page = ROOT / "docs" / "guides" / "operate" / name
+    assert page in PLAYED
+    assert [block.line for block in blocks(page) if block.mark is None or block.mark["kind"] == "only shown"] == []
+
+
 @pytest.mark.parametrize("page", TRANSLATED, ids=named)
 def test_a_translation_tells_to_do_the_same(page: Path) -> None:
     def without_lines(page: Path) -> list[tuple[str, str, str]]:

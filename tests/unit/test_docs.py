@@ -16,6 +16,8 @@ FENCED = re.compile(r"^(```+).*?^\1$", re.DOTALL | re.MULTILINE)
 LINK = re.compile(r"""(?:\]\(|\b(?:src|srcset)=")(?!\w+:)([^)"\s]+)""")
 PAGE = re.compile(r"(?<![\w/.-])docs/[\w/.-]+\.md(?:#[\w-]+)?")
 OUTSIDE = re.compile(r"\.\./shared\b|STYLE\.md|consul-kv\.md")
+INIT_FLAG = r"(?<![\w-])-init(?![\w-])"
+GUIDES = ("README.md", "deploy/README.md", "docs/guides/", "docs/tutorial")
 PUBLIC = re.findall(r"`(rostra[\w.*]*)`", "".join(re.findall(r"(?m)^\|[^|]*", (ROOT / "docs/reference/python.md").read_text())))
 
 
@@ -70,6 +72,16 @@ def test_every_section_of_the_wire_format_that_a_comment_names_exists() -> None:
 def test_the_index_names_every_page() -> None:
     pages = {name.removeprefix("docs/") for name in texts() if name.startswith("docs/") and name.endswith(".md")}
     assert pages - set(LINK.findall(texts()["docs/README.md"])) == {"README.md", "package.md"}
+
+
+def test_the_guides_teach_rostra_init_and_name_the_flag_init_once() -> None:
+    guides = {name: text for name, text in texts().items() if name.startswith(GUIDES)}
+    assert [name for name, text in guides.items() for _ in re.findall(INIT_FLAG, text)] == ["docs/guides/operate/cluster.md"]
+
+
+def test_no_help_text_or_message_calls_a_secure_cluster_by_the_flag_init() -> None:
+    began = re.compile(rf"(?:beg[aiu]n|started)(?: neither)? with (?:rostra init or )?{INIT_FLAG}")
+    assert [name for name, text in texts().items() if name.startswith(("services/", "gateway/", "proto/")) and began.search(text)] == []
 
 
 def test_the_readme_fits_120_lines() -> None:

@@ -74,7 +74,7 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
         if path not in merged.given:
             _give(merged, path, value)
     if values["primary_datacenter"].lower() not in ("", values["datacenter"].lower()):
-        diagnostics.problem(merged.origin("primary_datacenter"), "a cluster with -init and -invite has one datacenter")
+        diagnostics.problem(merged.origin("primary_datacenter"), "a secure cluster has one datacenter")
     extra: dict[str, Value] = {"admission.is_on": True, f"{AGENTS}.renews_itself": True}
     if papers is None:
         if invite is not None and not (invite.addresses or values["retry_join"] or values["start_join"] or values["bootstrap_expect"] == 1):
