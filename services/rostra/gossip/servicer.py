@@ -20,6 +20,7 @@ from rostra.gossip.pool import PoolWatch
 from rostra.gossip.query_run import KeyringResult
 from rostra.gossip.serf.key_queries import KeyOperation
 from rostra.gossip.wire.boxes import KEY_SIZES
+from rostra.gossip.wire.errors import Reason
 from rostra.gossip.wire.serf_messages import UserEvent
 from rostra.v1 import common_pb2, gossip_pb2, gossip_pb2_grpc
 from rostra.version import VERSION
@@ -27,6 +28,10 @@ from rostra.version import VERSION
 if TYPE_CHECKING:
     from rostra.gossip.kept_keys import KeptKeys
 
+FETCH_KEY: Final = (
+    "A member fetches the present gossip key as soon as it reaches a server: restart the client with -retry-join=ADDRESS of a server, "
+    "or give a server the address of a former one"
+)
 SETTLED_POLL_S: Final = 0.25
 RELAY_FACTOR_MAX: Final = 5
 MEMBERS_IN_PART: Final = 512
@@ -197,7 +202,9 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         pool.attempted(any(not result.error for result in results))
         failures = [gossip_pb2.JoinFailure(address=each.address, reason=each.error) for each in results if each.error]
         if len(failures) == len(results):
-            raise Unavailable("; ".join(_with_address(failure.address, failure.reason) for failure in failures))
+            reasons = "; ".join(_with_address(failure.address, failure.reason) for failure in failures)
+            has_way = self._kept_keys is not None and Reason.WRONG_KEY.value in reasons
+            raise Unavailable(f"{reasons}. {FETCH_KEY}" if has_way else reasons)
         return gossip_pb2.JoinResponse(joined=len(results) - len(failures), failures=failures)
 
     async def Leave(self, request: gossip_pb2.LeaveRequest, context: Any) -> gossip_pb2.LeaveResponse:

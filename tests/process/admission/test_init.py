@@ -120,7 +120,10 @@ def test_six_processes_start_from_the_file_and_a_newcomer_passes_over_other_serv
         site.token = token_in(secrets)
         client = site.machine("client").start(f"-invite-file={secrets}/invite", f"-retry-join={server.host}")
         assert "of another cluster" in client.processes[0].wait_for_line("no server has admitted this node yet", SOON_S)
-        server.start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1", roles=ROLES[::-1]).serves()
+        line = (f"-init-from={secrets}/cluster.json", "-bootstrap-expect=1")
+        assert "or this cluster.json is outdated" in server.start(*line).refusal()
+        stranger.kill()
+        server.start(*line, roles=ROLES[::-1]).serves()
         client.serves()
         sealed_to = read_cluster_file((secrets / "cluster.json").read_bytes()).heritage.seal_to
         papers, stored = server.data / "admission" / "node.json", server.data / "admission" / "secrets.json"

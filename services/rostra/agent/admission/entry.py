@@ -13,12 +13,15 @@ import uuid
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from msgspec.structs import replace
+
 from rostra.agent.admission.environment import REAL, Environment
 from rostra.agent.admission.exchange import Admit
 from rostra.agent.admission.keys import NodeKeys, new_authority
 from rostra.agent.admission.newcomer import Newcomer, any_server
 from rostra.agent.config import Loaded, Settings
 from rostra.agent.config.addresses.machine import is_unspecified
+from rostra.agent.config.admission import PIPE_IS_FOR_BACKUP, is_pipe
 from rostra.agent.folder import DataFolder
 from rostra.agent.tls.authority import certify, fingerprint, read_public_key
 from rostra.agent.tls.connector import CertificateNames
@@ -131,12 +134,13 @@ async def _refuse_second_cluster(settings: Settings, environment: Environment) -
 
 
 async def _join_or_begin(settings: Settings, keys: NodeKeys, file: ClusterFile, environment: Environment) -> None:
-    """The secrets of the file may be out of date, so a cluster that answers comes first."""
+    """The secrets of the file may be out of date, so a cluster that answers comes first. Beside a server that does not know the
+    file's CA, none begins."""
     invite = file.invite(for_servers=True)
     if not settings.server.voters_expected or await Newcomer(settings, invite, environment).finds_cluster():
         await _join(settings, keys, invite, environment)
         return
-    _begin_from_file(settings, keys, file, file.heritage)
+    _begin_from_file(settings, keys, file, _first_secrets(file))
     log.info("found no cluster: starting with the secrets of the file", extra={"expected_servers": settings.server.voters_expected})
 
 
@@ -147,7 +151,7 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, op
     async with open_log(invite.datacenter) as reader:
         first_secrets = None
         if file is not None and (await reader.has_log() or not await Newcomer(settings, invite, environment).finds_cluster()):
-            first_secrets = file.heritage
+            first_secrets = _first_secrets(file)
         place = await reader.place_for(settings.identity.node_name, invite, first_secrets=first_secrets)
     if place.node_id:
         data.keep_node_id(place.node_id)
@@ -156,6 +160,11 @@ async def _enter_by_log(settings: Settings, keys: NodeKeys, data: DataFolder, op
     else:
         _begin_from_file(settings, keys, file, place.secrets, place.cluster_id)
         log.info("took the secrets from the log in etcd", extra={"epoch": place.secrets.epoch})
+
+
+def _first_secrets(file: ClusterFile) -> Heritage:
+    """An empty log continues no other. With the ancestors of an exported file, a restore of their backups would bring no members."""
+    return replace(file.heritage, ancestors=())
 
 
 def _begin_from_file(settings: Settings, keys: NodeKeys, file: ClusterFile, secrets: Heritage, cluster_id: str = "") -> None:
@@ -182,7 +191,12 @@ async def _begin_cluster(loaded: Loaded, keys: NodeKeys, open_log: OpenLog | Non
     if settings.admission.init_from:
         from rostra.agent.admission.from_backup import secrets_in_backup
 
-        heritage, datacenter = secrets_in_backup(loaded)
+        try:
+            heritage, datacenter = secrets_in_backup(loaded)
+        except RostraError as error:
+            if not is_pipe(settings.admission.init_from):
+                raise
+            raise RostraError(f"{error} ({PIPE_IS_FOR_BACKUP})") from None
     else:
         heritage, datacenter = new_heritage(settings.dns.domain), settings.identity.datacenter
     if open_log is not None:

@@ -30,15 +30,13 @@ from rostra.agent.tls.connector import CertificateNames
 from rostra.agent.tls.material import utc_now
 from rostra.common.admission.folder import AdmissionFolder
 from rostra.common.durable import make_folder, replace_file
-from rostra.common.model.admission import NODE_URI, Heritage, short_fingerprint
+from rostra.common.model.admission import MAX_FORMER, NODE_URI, Heritage, short_fingerprint
 from rostra.errors import RostraError
 from rostra.gossip.storage import PoolStorage
 
 AUTHORITY_DAYS: Final = 100 * 365
 AUTHORITY_BEGINS: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """The authority must also be valid if the clock was ahead when it was made."""
-MAX_FORMER: Final = 6
-"""So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
 LOOK_S: Final = 0.5
 """Each process of a node looks for new files this often."""
 

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections.abc import Callable
 from datetime import UTC, datetime
-from ssl import PEM_FOOTER, SSLContext
+from ssl import PEM_FOOTER
 from typing import Final
 
 from rostra.agent.admission.environment import REAL, Environment
@@ -24,6 +24,7 @@ from rostra.errors import PermissionDenied, RostraError, Unavailable
 log = logging.getLogger("rostra.agent")
 
 TRY_AGAIN_S: Final = 2.0
+START_ANEW: Final = "start this server with that file and an empty data folder"
 
 
 class OtherAuthority(Unavailable):
@@ -40,6 +41,8 @@ class Newcomer:
         self._environment = environment
         self._name = CertificateNames.of(invite.datacenter, invite.domain).server
         self._flag = "-invite" if settings.admission.invite else "-init-from"
+        self._source = "the invitation" if settings.admission.invite else "this cluster.json"
+        self._advice = "rostra invite makes a new one" if settings.admission.invite else "rostra secrets export writes a present one"
         self._logged = ""
 
     async def admitted(self, request: Admit) -> Answer:
@@ -54,7 +57,8 @@ class Newcomer:
         try:
             return await first_answer(addresses, lambda address: self._ask(address, request))
         except PermissionDenied as error:
-            raise RostraError(f"{self._flag}: {error}") from None
+            advice = "" if self._settings.admission.invite else f". If {self._source} is outdated, {self._advice}"
+            raise RostraError(f"{self._flag}: {error}{advice}") from None
         except NoAnswer as failure:
             self._end_if_hopeless(failure)
             if str(failure) != self._logged:
@@ -63,22 +67,33 @@ class Newcomer:
         return None
 
     async def finds_cluster(self) -> bool:
-        """Whether a server answers whose cluster has begun."""
+        """Whether a server answers whose cluster has begun. If none does, raises ``OtherAuthority`` for a server without the CA of the
+        invitation: it may be of this cluster, after more changes of the CA than it remembers."""
+        others: list[OtherAuthority] = []
 
         async def has_begun(address: str) -> bool:
             try:
-                return not (await self._ask(address, ShowAuthority())).is_new
-            except RostraError:
-                return False
+                await self._authority_at(address)
+            except OtherAuthority as error:
+                others.append(error)
+            except Unavailable:
+                pass
+            else:
+                return True
+            return False
 
-        return any(await asyncio.gather(*map(has_begun, await admission_addresses(self._settings, self._invite.addresses))))
+        is_found = any(await asyncio.gather(*map(has_begun, await admission_addresses(self._settings, self._invite.addresses))))
+        if others and not is_found:
+            raise OtherAuthority(f"{self._flag}: {others[0]}")
+        return is_found
 
-    async def _ask(self, address: str, request: Admit | ShowAuthority) -> Answer:
-        return await self._environment.ask(address, await self._context(address), self._name, request)
+    async def _ask(self, address: str, request: Admit) -> Answer:
+        context = client_context(authorities=await self._authority_at(address))
+        return await self._environment.ask(address, context, self._name, request)
 
-    async def _context(self, address: str) -> SSLContext:
-        """Trusts the authority that has the fingerprint. The server is not verified yet, so its answer can only make this node go on to
-        the next one."""
+    async def _authority_at(self, address: str) -> str:
+        """The certificate that has the fingerprint of the invitation. The server is not verified yet, so its answer can only make this
+        node go on to the next one, or keep it from beginning a cluster."""
         answer = await self._environment.ask(address, client_context(is_verified=False), self._name, ShowAuthority())
         try:
             shown = [first_certificate((each + PEM_FOOTER).encode()) for each in answer.authority.split(PEM_FOOTER)[:-1]]
@@ -88,10 +103,11 @@ class Newcomer:
             raise Unavailable(f"{address}: it shows no authority")
         authority = next((each for each in shown if fingerprint(each) == self._invite.fingerprint), None)
         if authority is None:
-            raise OtherAuthority(f"{address} is a server of another cluster: its authority lacks the fingerprint of the invitation")
+            outdated = f"{self._source} is outdated: that server does not know its CA. {self._advice}"
+            raise OtherAuthority(f"{address} is a server of another cluster, or {outdated}")
         if answer.is_new:
             raise Unavailable(f"{address}: its cluster has not begun yet")
-        return client_context(authorities=authority.decode())
+        return authority.decode()
 
     def _end_if_hopeless(self, failure: NoAnswer) -> None:
         """With ``-retry-join``, the next round may find other servers."""
@@ -121,10 +137,18 @@ class LateAdmission(Part):
 
     async def run(self) -> None:
         """Raises ``RostraError`` if the cluster refuses this server."""
+        has_warned = False
         while not self._has_log():
-            if await self._newcomer.finds_cluster() and not self._has_log() and await self._newcomer.ask_once(self._request):
-                log.info("admitted to the cluster", extra={"as": "server"})
-                break
+            try:
+                if await self._newcomer.finds_cluster() and not self._has_log() and await self._newcomer.ask_once(self._request):
+                    log.info("admitted to the cluster", extra={"as": "server"})
+                    break
+            except OtherAuthority as error:
+                if not has_warned:
+                    log.warning("this server cannot join the cluster that it has found", extra={"reason": error, "advice": START_ANEW})
+                has_warned = True
+            except RostraError as error:
+                raise RostraError(f"{error}: {START_ANEW}") from None
             await asyncio.sleep(TRY_AGAIN_S)
         await asyncio.Event().wait()
 

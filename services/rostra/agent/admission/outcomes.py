@@ -29,13 +29,16 @@ class Failures:
         self._event = event
         self._warn_at: float | None = None
 
-    def note(self, error: Exception) -> None:
+    def note(self, error: Exception) -> bool:
+        """Returns whether it has logged the failure."""
         now = asyncio.get_running_loop().time()
         if self._warn_at is None:
             self._warn_at = now + PATIENCE_S
-        if now >= self._warn_at:
-            self._warn_at = now + WARN_AGAIN_S
-            log.warning(self._event, extra={"reason": error})
+        if now < self._warn_at:
+            return False
+        self._warn_at = now + WARN_AGAIN_S
+        log.warning(self._event, extra={"reason": error})
+        return True
 
     def end(self) -> None:
         self._warn_at = None

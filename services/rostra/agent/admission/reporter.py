@@ -44,6 +44,7 @@ Result = TypeVar("Result")
 MAX_SERVERS: Final = 7
 """In ``node.json``."""
 REFUSED: Final = "no_member"
+UNKNOWN_FILE: Final = "the invitation or cluster.json is of another cluster, or outdated: this node stays in the cluster of its data folder"
 
 
 class Reporter:
@@ -83,6 +84,8 @@ class Reporter:
         """The other servers, by gossip address, when they were last written to ``node.json``."""
         self._refused_since: float | None = None
         """The time of the first refusal since the last answer."""
+        self._unknown_authority = settings.admission.unknown_authority
+        """The CA of the invitation or of ``cluster.json``, until a report has shown whether it is of this cluster."""
         self._report_failures = Failures("this node cannot fetch its certificate and the secrets of the cluster")
         self._file_failures = Failures(NOT_RENEWED)
 
@@ -173,6 +176,7 @@ class Reporter:
             return False
         self._open_log = None
         self._report_failures.end()
+        self._judge_file()
         self._refused_since = None
         troubles.clear(REFUSED)
         self._must_join &= self._times.may_be_cut_off or not self._sees_others()
@@ -212,7 +216,16 @@ class Reporter:
                 troubles.report(REFUSED, f"The folder is {self._keys.folder.path}.")
         if not self._identity.server and self._is_certificate_due():
             RENEWALS.labels("failed").inc()
-        self._report_failures.note(error)
+        if self._report_failures.note(error):
+            self._judge_file()
+
+    def _judge_file(self) -> None:
+        """Warns once if the CA of the invitation or of ``cluster.json`` is still unknown."""
+        fingerprint, self._unknown_authority = self._unknown_authority, b""
+        with suppress(RostraError):  # the reports say that node.json is missing
+            if fingerprint and not self._papers().knows(fingerprint):
+                advice = "rostra secrets export writes present files. To move this node to another cluster, use an empty data folder"
+                log.warning(UNKNOWN_FILE, extra={"folder": self._keys.folder.data, "advice": advice})
 
     def _is_certificate_due(self) -> bool:
         return self._own.material.lifetimes[0].is_due(self._environment.date())

@@ -7,7 +7,7 @@ The data folder of an admitted node decides, with or without the flags. So a res
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from ipaddress import ip_address
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -19,12 +19,14 @@ from rostra.agent.config.values import shown
 from rostra.common.admission.cluster_file import MAX_BYTES, ClusterFile, FirstTokens, read_cluster_file
 from rostra.common.admission.folder import AdmissionFolder, Papers
 from rostra.common.admission.invitation import Invite, read_invitation
+from rostra.common.model.admission import MAX_FORMER
 from rostra.common.shared_folder import own_folder
 from rostra.common.text_files import decode
 from rostra.errors import BadRequest, RostraError
 
 ORIGIN: Final = "admission"
 AGENTS: Final = "tls.internal_rpc"
+PIPE_IS_FOR_BACKUP: Final = "a pipe can bring only a backup. The agent reads cluster.json more than once, so save it as a file"
 NO_INIT_ON_ETCD: Final = "init is not for a log on etcd: run rostra init, and start every server with -init-from cluster.json"
 
 
@@ -81,6 +83,8 @@ def settle_admission(merged: Merged, diagnostics: Diagnostics, *, is_dev: bool) 
             diagnostics.problem(merged.origin(asked[0]), "rostra init was run without -servers: add -retry-join=ADDRESS of the servers")
         return Admitted(extra | {"admission.cluster_file": file}, founds=1 if values["init"] else values["bootstrap_expect"])
     extra["join.retry_join"] = (*papers.servers, *(_hosts_to_join(invite) if invite is not None else ()))
+    if invite is not None and not papers.knows(invite.fingerprint):
+        extra["admission.unknown_authority"] = invite.fingerprint
     if papers.is_first:
         return Admitted(extra | {"admission.first_tokens": FirstTokens(folder.admin_token())}, founds=int(not papers.servers))
     founds = values["bootstrap_expect"] if papers.first_tokens.management else 0
@@ -125,7 +129,7 @@ def _implied(papers: Papers | None, folder: AdmissionFolder, *, is_server: bool)
 
 
 def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> Invite | None:
-    """Reads the invitation. An admitted node needs none, so it only refuses one of another cluster."""
+    """Reads the invitation. An admitted node needs none, so it only refuses one that is surely of another cluster."""
     path = "invite" if merged.values["invite"] else "invite_file"
     if not (text := merged.values[path]):
         return None
@@ -139,14 +143,14 @@ def _invitation(merged: Merged, papers: Papers | None, folder: AdmissionFolder, 
         return None
     if papers is None:
         merged.derive("invite", text, merged.origins[path])
-    elif not papers.knows(invite.fingerprint):
+    elif _is_of_other_cluster(papers, invite):
         diagnostics.problem(merged.origin(path), f"the invitation is of another cluster than {folder.data}: use an empty data folder")
     return invite
 
 
 def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder, diagnostics: Diagnostics) -> ClusterFile | None:
     """Reads the file of ``init_from``. The setting stays only for a backup, which implies ``init``. An admitted node needs no file, so it
-    only refuses one of another cluster."""
+    only refuses one that is surely of another cluster."""
     path, origin = merged.values["init_from"], merged.origin("init_from")
     if not path:
         return None
@@ -155,6 +159,9 @@ def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder
     try:
         if (data := _unless_backup(path)) is None:
             merged.derive("init", True, merged.origins["init_from"])
+            if is_pipe(path) and merged.values["bootstrap_expect"]:
+                diagnostics.problem(origin, f"{path}: {PIPE_IS_FOR_BACKUP}. With a backup, leave bootstrap_expect out")
+                merged.derive("bootstrap_expect", 0, ORIGIN)  # one message is enough
             return None
         file = read_cluster_file(data)
     except (OSError, RostraError) as error:
@@ -163,12 +170,27 @@ def _cluster_file(merged: Merged, papers: Papers | None, folder: AdmissionFolder
         return None
     if merged.values["init"]:
         diagnostics.problem(merged.origin("init"), f"leave init out: with {path}, all servers start alike, with -bootstrap-expect")
-    elif papers is not None and not papers.knows(file.invite(for_servers=True).fingerprint):
+    elif papers is not None and _is_of_other_cluster(papers, file.invite(for_servers=True), file.heritage.fingerprints):
         diagnostics.problem(origin, f"{path} is of another cluster than {folder.data}: use this cluster's file, or an empty data folder")
     elif papers is not None and not papers.is_server:
         diagnostics.problem(origin, f"{folder.data} is the data folder of a client: use an empty one for a server")
     merged.derive("init_from", "", merged.origins["init_from"])
     return file
+
+
+def _is_of_other_cluster(papers: Papers, invite: Invite, authorities: Sequence[bytes] = ()) -> bool:
+    """An unknown CA proves nothing: it may have been made while the node was off. But two lists that both go back to the first CA of one
+    cluster have that one in common. ``authorities`` are the fingerprints in ``cluster.json``."""
+    if papers.knows(invite.fingerprint) or any(map(papers.knows, authorities)):
+        return False
+    if any(_plain(path, getattr(invite, path)) != _plain(path, getattr(papers, path)) for path in ("datacenter", "domain")):
+        return True
+    return all(0 < len(each) <= MAX_FORMER for each in (authorities, papers.authorities))
+
+
+def is_pipe(path: str) -> bool:
+    """Whether the path can be read only once, like ``/dev/stdin``."""
+    return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
 
 
 def _unless_backup(path: str) -> bytes | None:

@@ -451,6 +451,8 @@ class Admission(Group, frozen=True):
     """What ``-init-from`` names if that is no backup, until the node is admitted."""
     first_tokens: FirstTokens | None = None
     """None unless the node is admitted."""
+    unknown_authority: bytes = b""
+    """The fingerprint in the invitation or ``cluster.json`` of an admitted node, if the node does not know that CA."""
 
     def __repr__(self) -> str:
         return f"Admission(is_on={self.is_on})"

@@ -19,6 +19,8 @@ EPOCH_TAG: Final = "epoch"
 """The gossip tag of a server with the epoch of the secrets in its log."""
 NODE_URI: Final = "rostra:node:"
 """With the node's name in lower case, an alternative name in its certificate. Servers before version 0.4 leave it out."""
+MAX_FORMER: Final = 6
+"""So many former authorities are kept, with their bridges. All secrets must fit into one line of the admission port."""
 MAX_CLAIMS: Final = 256
 """In one call of ``CheckMembers``."""
 

@@ -93,7 +93,8 @@ async def test_it_waits_unless_the_refusal_is_final(server: Server) -> None:
 
 async def test_another_cluster_ends_the_search_only_if_nothing_else_is_left(server: Server) -> None:
     other = {"fingerprint": bytes(32)}
-    assert not await server.newcomer(**other).finds_cluster()
+    with pytest.raises(RostraError, match="a server of another cluster"):
+        await server.newcomer(**other).finds_cluster()
     assert await server.newcomer("-retry-join=127.0.0.1", **other).ask_once(REQUEST) is None
     assert await server.newcomer(addresses=(f"127.0.0.1:{server.number}", f"127.0.0.2:{server.number}"), **other).ask_once(REQUEST) is None
     with pytest.raises(RostraError, match="a server of another cluster"):

@@ -87,7 +87,7 @@ def test_a_contradiction_is_refused(problems: Load, tmp_path: Path, flags: list[
 
 def test_an_admitted_node_keeps_its_name_and_its_cluster(problems: Load, tmp_path: Path) -> None:
     assert "node_name" in problems(admitted(tmp_path), "-node=other")[0]
-    assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other"), f"-invite={INVITE.text}")[0]
+    assert "another cluster" in problems(admitted(tmp_path, fingerprint=b"other", datacenter="west"), f"-invite={INVITE.text}")[0]
     AdmissionFolder(tmp_path).papers.write_text("{")
     assert "is damaged" in problems(f"-data-dir={tmp_path}")[0]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -12,9 +13,11 @@ import pytest
 from msgspec.structs import replace
 
 from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.keys import with_new_authority
 from rostra.agent.config.effective import as_text
 from rostra.common.admission import cluster_file
 from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
+from rostra.common.model.admission import MAX_FORMER
 
 from .test_admission import admitted
 
@@ -98,10 +101,27 @@ def test_a_later_start_needs_no_file_and_an_admitted_server_begins_no_log(
 
 
 def test_the_folder_of_another_cluster_or_of_a_client_is_refused(problems: Load, tmp_path: Path) -> None:
-    admitted(tmp_path)
+    admitted(tmp_path, authorities=(b"f" * 32,))
     assert "is of another cluster" in problems(*flags(tmp_path))[0]
     admitted(tmp_path, is_server=False, is_first=False, fingerprint=FINGERPRINT)
     assert "the data folder of a client" in problems(*flags(tmp_path))[0]
+
+
+@pytest.mark.parametrize("changes", [1, MAX_FORMER + 1])
+@pytest.mark.parametrize("known", [(), (FINGERPRINT,)], ids=["folder of 0.3", "has reported"])
+def test_a_server_that_was_off_starts_with_a_newer_file(loaded: Load, tmp_path: Path, changes: int, known: tuple[bytes, ...]) -> None:
+    secrets = FILE.heritage
+    for _ in range(changes):
+        secrets = with_new_authority(secrets)
+    admitted(tmp_path, is_first=False, fingerprint=FINGERPRINT, authorities=known)
+    settings = loaded(*flags(tmp_path, replace(FILE, heritage=secrets).text.encode())).settings
+    assert settings.admission.unknown_authority == secrets.fingerprints[0]
+
+
+def test_a_pipe_is_named_as_the_cause(problems: Load, tmp_path: Path) -> None:
+    os.mkfifo(tmp_path / "pipe")
+    (problem,) = problems(f"-data-dir={tmp_path}", f"-init-from={tmp_path}/pipe", "-bootstrap-expect=3")
+    assert "a pipe can bring only a backup" in problem
 
 
 def test_the_token_of_admin_env_is_a_first_token_and_no_configured_one(loaded: Load, tmp_path: Path) -> None:

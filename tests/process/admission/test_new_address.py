@@ -1,0 +1,35 @@
+"""After the loss of all servers, a server begins from a backup at an address that no client knows."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from tests.support.waiting import eventually
+
+from .machines import SOON_S, site_in
+
+
+def test_a_client_that_missed_new_secrets_returns_as_the_error_of_join_says(tmp_path: Path) -> None:
+    with site_in(tmp_path) as site:
+        old, file, invite = site.first("old"), str(tmp_path / "last.snap"), tmp_path / "invite"
+        invite.write_text(old.invite())
+        client = site.machine("client").start(f"-invite-file={invite}").serves()
+        client.cli("leave")
+        client.processes[-1].wait(SOON_S)
+        for secret in ("gossip-key", "authority"):
+            old.cli("rotate", secret)
+        invite.write_text(old.invite())
+        old.cli("snapshot", "save", file)
+        old.destroy()
+
+        new = site.machine("new").start(f"-init-from={file}").serves()
+        client.start()
+
+        def refusal() -> str:
+            errors = new.run("join", client.host).stderr
+            return errors if "wrong_key" in errors else ""
+
+        assert "restart the client with -retry-join=ADDRESS" in eventually(refusal, SOON_S)
+        client.kill()
+        client.start(f"-invite-file={invite}", f"-retry-join={new.host}").serves()
+        assert "of another cluster" not in client.processes[-1].output

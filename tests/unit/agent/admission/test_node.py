@@ -1,0 +1,173 @@
+"""A node's side of admission, in one process with the port and the catalog of a server."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from datetime import timedelta
+from functools import partial
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.agent.admission import renewal, reporter
+from rostra.agent.admission.entry import new_heritage
+from rostra.agent.admission.exchange import Renew, ask
+from rostra.agent.admission.keys import with_new_authority
+from rostra.agent.admission.newcomer import LateAdmission
+from rostra.agent.admission.proof import signed
+from rostra.agent.tls.authority import make_key, public_part
+from rostra.catalog.admission import admissions
+from rostra.catalog.admission import secrets as keeper
+from rostra.common.client_tls import client_context
+from rostra.common.model.admission import MAX_FORMER
+from rostra.common.role_clients.secrets import SecretKind
+from rostra.errors import PermissionDenied, RostraError, Unavailable
+from tests.support.waiting import until
+
+from ...catalog.conftest import stop
+from .site import NAMES, Site, new_file, site_in
+
+FILE = new_file()
+
+
+@pytest.fixture(autouse=True)
+def short_pauses(monkeypatch):
+    for module, name in ((keeper, "LOOK_S"), (admissions, "TRY_AGAIN_S"), (reporter, "LOOK_S"), (renewal, "LOOK_S")):
+        monkeypatch.setattr(module, name, 0.01)
+
+
+@pytest.fixture
+async def site(tmp_path):
+    async with site_in(tmp_path, FILE) as site:
+        yield site
+
+
+def after_changes(count: int):
+    """The file of ``FILE``'s cluster after so many changes of the CA."""
+    secrets = FILE.heritage
+    for _ in range(count):
+        secrets = with_new_authority(secrets)
+    return replace(FILE, heritage=replace(secrets, epoch=2 * count + 1, trusts_former=False, ancestors=("lost",)))
+
+
+async def test_gossip_gets_the_new_key_on_a_server_and_on_a_client(site):
+    client = await site.client("web")
+    await site.rotate(SecretKind.GOSSIP_KEY)
+    await client.reporter.report()
+    assert client.gossip_keys == site.server.gossip_keys == site.secrets.gossip_keys != FILE.heritage.gossip_keys
+    assert client.keys.folder.read_papers().epoch == site.secrets.epoch
+
+
+async def test_a_report_needs_the_private_key_of_the_node_besides_its_token(site):
+    client, other = await site.client("web"), make_key()
+    await client.reporter.report()
+    report = Renew("web", client.keys.public_key().decode(), client.keys.folder.read_papers().token, epoch=1)
+    send = partial(ask, f"127.0.0.1:{site.port}", client_context(authorities=site.secrets.authority), NAMES.server)
+    for request in (report, partial(signed, report, other), partial(signed, replace(report, key=public_part(other).decode()), other)):
+        with pytest.raises(PermissionDenied, match="another private key"):
+            await send(request)
+    assert (await send(partial(signed, report, client.keys.folder.key.read_bytes()))).gossip_keys
+
+
+@pytest.mark.parametrize("hangs", [False, True], ids=["no server answers", "a report hangs"])
+async def test_a_server_renews_its_certificate_without_another(tmp_path, hangs):
+    server, asked = await Site(tmp_path).server.begin(FILE), asyncio.Event()
+
+    async def no_answer(*_):
+        asked.set()
+        if hangs:
+            await asyncio.Event().wait()
+        raise Unavailable("down")
+
+    server.ask = no_answer
+    part = renewal.Renewal(server.settings, server.identity, server.certificates, server, str, None, server.environment)
+    await part.start()
+    running = asyncio.create_task(part.run())
+    await asked.wait()
+    for _ in range(2):
+        ends = server.own.material.lifetimes[0].ends
+        server.ahead += server.keys.lifetime / 2 + timedelta(minutes=1)
+        await until(lambda ends=ends: server.own.material.lifetimes[0].ends > ends)
+    await stop(running)
+
+
+async def test_init_begins_no_second_cluster(site):
+    second = site.node("second")
+    with pytest.raises(RostraError, match="a cluster exists already"):
+        await second.start("-server", "-init")
+    assert not (second.data / "admission").exists()
+
+
+@pytest.mark.parametrize("is_server", [False, True], ids=["client", "server"])
+@pytest.mark.parametrize("is_of_0_3", [False, True], ids=["has reported", "folder of 0.3"])
+async def test_a_node_that_was_off_starts_with_a_newer_invitation(site, caplog, is_server, is_of_0_3):
+    node = await site.node("off").start(await site.invitation(for_servers=is_server))
+    await node.reporter.report()
+    if is_of_0_3:
+        node.keys.folder.write_papers(replace(node.keys.folder.read_papers(), epoch=0, authorities=()))
+        node.keys.folder.secrets.unlink(missing_ok=True)
+    await site.rotate(SecretKind.AUTHORITY)
+    await node.start(await site.invitation(for_servers=is_server))
+    await node.reporter.report()
+    assert node.keys.folder.authority.read_text() == site.secrets.authority != FILE.heritage.authority
+    assert reporter.UNKNOWN_FILE not in caplog.text
+
+
+async def test_the_invitation_of_another_cluster_changes_nothing_and_gets_one_warning(site, caplog):
+    client = await site.client("web")
+    await client.start(f"-invite={new_file().invite(for_servers=False).text}")
+    for _ in range(2):
+        await client.reporter.report()
+    assert caplog.text.count(reporter.UNKNOWN_FILE) == 1
+    assert client.keys.folder.read_papers().authorities == site.secrets.fingerprints
+
+
+async def test_the_warning_comes_also_if_the_cluster_of_the_folder_is_gone(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr("rostra.agent.admission.outcomes.PATIENCE_S", 0.0)
+    server = await Site(tmp_path).server.begin(FILE)
+    await server.start(f"-invite={new_file().invite(for_servers=True).text}")
+    await server.reporter.report()
+    assert reporter.UNKNOWN_FILE in caplog.text
+
+
+async def test_a_cluster_begins_from_an_exported_file_and_goes_on(tmp_path):
+    file = after_changes(2)
+    async with site_in(tmp_path, file) as site:
+        assert site.secrets == replace(file.heritage, epoch=file.heritage.epoch + 1, ancestors=())
+        for name, flag in (("web", await site.invitation()), ("second", await site.invitation(for_servers=True))):
+            node = await site.node(name).start(flag)
+            await node.reporter.report()
+            assert node.keys.folder.read_papers().authorities == file.heritage.fingerprints
+        await site.rotate(SecretKind.AUTHORITY)
+        assert site.server.keys.heritage() == site.secrets
+
+
+@pytest.mark.parametrize("heritage", [FILE.heritage, new_heritage("consul.")], ids=["outdated", "of another cluster"])
+async def test_a_server_that_meets_an_unknown_ca_begins_no_cluster(tmp_path, heritage):
+    async with site_in(tmp_path, after_changes(MAX_FORMER + 1)) as site:
+        late = site.node("late")
+        with pytest.raises(RostraError, match=r"cluster\.json is outdated.*rostra secrets export writes a present one"):
+            await late.begin(new_file(heritage))
+        assert not (late.data / "admission").exists()
+
+
+async def test_a_server_that_meets_an_unknown_ca_later_says_so(site, caplog):
+    async def unreachable(*_):
+        raise Unavailable("down")
+
+    late = site.node("late")
+    late.ask = unreachable
+    await late.begin(new_file())
+    running = asyncio.create_task(LateAdmission(late.settings, lambda: False).run())
+    await until(lambda: any("rostra secrets export" in str(getattr(each, "reason", "")) for each in caplog.records))
+    await stop(running)
+
+
+async def test_cluster_json_in_a_pipe_gets_its_cause(tmp_path):
+    read, write = os.pipe()
+    os.write(write, FILE.text.encode())
+    os.close(write)
+    with pytest.raises(RostraError, match="a pipe can bring only a backup"):
+        await Site(tmp_path).server.start(f"-init-from=/dev/fd/{read}")
+    os.close(read)
