@@ -119,7 +119,9 @@ def test_the_log_refuses_other_secrets_and_a_name_in_use_and_an_invited_server_j
     eventually(lambda: twin.voters() == {"s4"}, SOON_S)
     assert [each["Node"] for each in twin.api.get("/v1/acl/nodes").json()] == ["s4"]
 
-    stranger.start(f"-init-from={other}/cluster.json", "-etcd-prefix=/other/")
+    assert "a server of another cluster" in stranger.start(f"-init-from={other}/cluster.json", "-etcd-prefix=/other/").refusal()
+    first.kill()
+    stranger.start()
     eventually(lambda: "took the secrets from the log" in stranger.output, SOON_S)
     stranger.kill()
     assert "it is the log of another cluster" in stranger.start("-server").refusal()

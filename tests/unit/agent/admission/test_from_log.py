@@ -11,13 +11,13 @@ from msgspec.structs import replace
 
 from rostra.agent.admission.entry import new_heritage
 from rostra.agent.admission.from_log import LogReader, Place
-from rostra.agent.admission.keys import MAX_FORMER, with_new_authority
+from rostra.agent.admission.keys import with_new_authority
 from rostra.catalog.core.snapshot import Saver
 from rostra.catalog.driver.replay import replay
 from rostra.common.admission.folder import Papers
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.access import AdmitNode, BeginAccess, Membership, NodeIdentity, SetAccess, SetSecrets, Token
-from rostra.common.model.admission import Heritage, node_accessor
+from rostra.common.model.admission import MAX_FORMER, Heritage, node_accessor
 from rostra.common.model.catalog import Node, Registration
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import encode_command
@@ -78,6 +78,14 @@ async def test_of_servers_that_start_together_with_two_files_only_those_of_one_f
         for file, outcome in zip(files, found, strict=True):
             assert outcome.secrets == replace(winner, epoch=1) if file is winner else "another cluster" in str(outcome)
         assert len(cluster.batches()) == 2, "the first entry, and the secrets"
+
+
+@in_virtual_time
+async def test_an_empty_log_begins_with_an_exported_file_and_still_knows_the_first_one() -> None:
+    exported = replace(with_new_authority(OURS), epoch=3, trusts_former=False)
+    async with Cluster() as cluster:
+        for file in (exported, exported, OURS):
+            assert (await start(cluster, file)).secrets == replace(exported, epoch=4)
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])
