@@ -75,7 +75,7 @@ def _lan(settings: Settings, identity: Identity, data: Path | None) -> PoolConfi
         bind_host=host_for_agents(settings.addresses.serf_lan, settings, identity),
         bind_port=settings.ports.serf_lan,
         advertise_host=identity.address,
-        tags=gossip_tags(settings, identity),
+        tags=gossip_tags(settings, identity) | _first_backup_tag(settings, identity),
         timing=_timing(DEV if settings.dev else LAN, gossip.lan, join.reconnect_timeout_s),
         keys=(decode_key(gossip.encrypt),) if gossip.encrypt else (),
         has_private_keys=_has_secrets_of_log(settings),
@@ -102,6 +102,7 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         bind_host=host_for_agents(settings.addresses.serf_wan, settings, identity),
         bind_port=settings.ports.serf_wan,
         advertise_host=identity.wan_address,
+        tags=gossip_tags(settings, identity),
         timing=_timing(DEV if settings.dev else WAN, gossip.wan, join.reconnect_timeout_wan_s),
         admit=every(servers_only(frozenset({SERVER_ROLE})), named_by_datacenter(), from_networks(networks)),
         networks=networks,
@@ -110,6 +111,15 @@ def _wan(lan: PoolConfig, settings: Settings, identity: Identity, data: Path | N
         storage=_storage("wan", settings, data),
         place=Place(identity.datacenter, is_server=True, is_wan=True),
     )
+
+
+def _first_backup_tag(settings: Settings, identity: Identity) -> dict[str, str]:
+    """Says that no backup is known, until the catalog tells more. Without the tag, ``rostra status`` would pass the backups as off."""
+    if not (identity.server and settings.backups.to):
+        return {}
+    from rostra.common.backup.schedule import OUTDATED, TAG, BackupReport
+
+    return {TAG: BackupReport(round(settings.backups.interval_s), mark=OUTDATED).tag_value}
 
 
 def _has_secrets_of_log(settings: Settings) -> bool:

@@ -8,6 +8,7 @@ import pytest
 
 from rostra.agent.compose.pools import pool_configs
 from rostra.agent.config.load import load
+from rostra.common.backup.schedule import OUTDATED, BackupReport, report_in
 from rostra.common.model.identity import Identity
 from rostra.gossip.pool import PoolConfig
 from rostra.gossip.swim.timing import LAN, WAN
@@ -30,6 +31,12 @@ def test_a_server_is_in_both_pools_with_consuls_profiles_and_a_client_in_one() -
     assert (wan.pool, wan.name, wan.bind_port, wan.advertise_host, wan.timing) == ("wan", "s1.dc1", 8302, "192.0.2.1", WAN)
     assert [pool.pool for pool in pools(CLIENT)] == ["lan"]
     assert [pool.pool for pool in pools(SERVER, "-serf-wan-port=-1")] == ["lan"]
+
+
+def test_a_server_with_backups_says_from_its_start_that_it_knows_of_none() -> None:
+    lan, wan = pools(SERVER, "-backup-to=/backups")
+    assert report_in(lan.tags) == BackupReport(3600, last_s=None, mark=OUTDATED)
+    assert (report_in(wan.tags), report_in(pools(SERVER)[0].tags)) == (None, None)
 
 
 @pytest.mark.parametrize("pool", ["lan", "wan"])
