@@ -948,12 +948,15 @@ class CreateInvitationRequest(_message.Message):
     FOR_SERVERS_FIELD_NUMBER: _builtins.int
     MAX_USES_FIELD_NUMBER: _builtins.int
     TTL_NS_FIELD_NUMBER: _builtins.int
+    NEVER_EXPIRES_FIELD_NUMBER: _builtins.int
     for_servers: _builtins.bool
     """It admits servers. Unset: clients."""
     max_uses: _builtins.int
     """How many machines it admits; 0: any number."""
     ttl_ns: _builtins.int
     """Nanoseconds until it expires, one second to 365 days; 0: one hour."""
+    never_expires: _builtins.bool
+    """It never expires, and ttl_ns is ignored."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -965,10 +968,11 @@ class CreateInvitationRequest(_message.Message):
         for_servers: _builtins.bool = ...,
         max_uses: _builtins.int = ...,
         ttl_ns: _builtins.int = ...,
+        never_expires: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "ttl_ns", b"ttl_ns"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["for_servers", b"for_servers", "header", b"header", "max_uses", b"max_uses", "never_expires", b"never_expires", "ttl_ns", b"ttl_ns"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -456,3 +456,217 @@ class GetRecoveryMarkResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetRecoveryMarkResponse: _TypeAlias = GetRecoveryMarkResponse  # noqa: Y015
+
+@_typing.final
+class SecretHolder(_message.Message):
+    """SecretHolder can get a new secret of the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KIND_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
+    INDEX_FIELD_NUMBER: _builtins.int
+    IS_ALIVE_FIELD_NUMBER: _builtins.int
+    CHANGES_LEFT_FIELD_NUMBER: _builtins.int
+    kind: _builtins.str
+    """server, client, invitation, token, or auth method. rights: the anonymous token or that of a node, which cannot be deleted."""
+    name: _builtins.str
+    """The name of a node or an auth method; otherwise an accessor ID."""
+    details: _builtins.str
+    """The address of a node, the type of an auth method, or the description of a token."""
+    index: _builtins.int
+    """The log index at which a node was admitted, or an auth method or one of its rules was changed; 0: none."""
+    is_alive: _builtins.bool
+    """Whether a node lives, and no other machine has its name in gossip or Raft."""
+    changes_left: _builtins.int
+    """How many further changes of the authority an invitation survives; -1: it is outdated."""
+    def __init__(
+        self,
+        *,
+        kind: _builtins.str = ...,
+        name: _builtins.str = ...,
+        details: _builtins.str = ...,
+        index: _builtins.int = ...,
+        is_alive: _builtins.bool = ...,
+        changes_left: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes_left", b"changes_left", "details", b"details", "index", b"index", "is_alive", b"is_alive", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SecretHolder: _TypeAlias = SecretHolder  # noqa: Y015
+
+@_typing.final
+class ListSecretHoldersRequest(_message.Message):
+    """ListSecretHoldersRequest asks for all holders."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListSecretHoldersRequest: _TypeAlias = ListSecretHoldersRequest  # noqa: Y015
+
+@_typing.final
+class ListSecretHoldersResponse(_message.Message):
+    """ListSecretHoldersResponse has no secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HOLDERS_FIELD_NUMBER: _builtins.int
+    WRITE_INDEXES_FIELD_NUMBER: _builtins.int
+    TOKEN_INDEX_FIELD_NUMBER: _builtins.int
+    FINGERPRINTS_FIELD_NUMBER: _builtins.int
+    BACKUP_KEY_FIELD_NUMBER: _builtins.int
+    ENGINE_FIELD_NUMBER: _builtins.int
+    IS_OPEN_FIELD_NUMBER: _builtins.int
+    token_index: _builtins.int
+    """The modify index of the caller's token."""
+    backup_key: _builtins.str
+    """The public key that seals backups; empty: none."""
+    engine: _builtins.str
+    """The engine of the log; empty: Raft."""
+    is_open: _builtins.bool
+    """Whether a token without rights may read the gossip key, because of the default policy or of report mode."""
+    @_builtins.property
+    def holders(self) -> _containers.RepeatedCompositeFieldContainer[Global___SecretHolder]:
+        """The nodes first, in order of name."""
+
+    @_builtins.property
+    def write_indexes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The log indexes of the last two writes of access control, in order. Deletions, logins and reports of nodes do not count."""
+
+    @_builtins.property
+    def fingerprints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The SHA-256 of the present authority and of the former ones, in hex."""
+
+    def __init__(
+        self,
+        *,
+        holders: _abc.Iterable[Global___SecretHolder] | None = ...,
+        write_indexes: _abc.Iterable[_builtins.int] | None = ...,
+        token_index: _builtins.int = ...,
+        fingerprints: _abc.Iterable[_builtins.str] | None = ...,
+        backup_key: _builtins.str = ...,
+        engine: _builtins.str = ...,
+        is_open: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup_key", b"backup_key", "engine", b"engine", "fingerprints", b"fingerprints", "holders", b"holders", "is_open", b"is_open", "token_index", b"token_index", "write_indexes", b"write_indexes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListSecretHoldersResponse: _TypeAlias = ListSecretHoldersResponse  # noqa: Y015
+
+@_typing.final
+class ReplaceManagementSecretRequest(_message.Message):
+    """ReplaceManagementSecretRequest has the new secret."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    SECRET_ID_FIELD_NUMBER: _builtins.int
+    secret_id: _builtins.str
+    """A random UUID."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        secret_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "secret_id", b"secret_id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReplaceManagementSecretRequest: _TypeAlias = ReplaceManagementSecretRequest  # noqa: Y015
+
+@_typing.final
+class ReplaceManagementSecretResponse(_message.Message):
+    """ReplaceManagementSecretResponse says that only the new secret works."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INDEX_FIELD_NUMBER: _builtins.int
+    index: _builtins.int
+    """The log index of the change."""
+    def __init__(
+        self,
+        *,
+        index: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["index", b"index"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReplaceManagementSecretResponse: _TypeAlias = ReplaceManagementSecretResponse  # noqa: Y015
+
+@_typing.final
+class ExportSecretsRequest(_message.Message):
+    """ExportSecretsRequest asks for all secrets."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, trace."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportSecretsRequest: _TypeAlias = ExportSecretsRequest  # noqa: Y015
+
+@_typing.final
+class ExportSecretsResponse(_message.Message):
+    """ExportSecretsResponse gives full control of the cluster."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CLUSTER_FILE_FIELD_NUMBER: _builtins.int
+    cluster_file: _builtins.str
+    """The text of cluster.json, with the addresses of living servers."""
+    def __init__(
+        self,
+        *,
+        cluster_file: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cluster_file", b"cluster_file"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ExportSecretsResponse: _TypeAlias = ExportSecretsResponse  # noqa: Y015

@@ -65,6 +65,21 @@ class SecretsServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.FromString,
                 _registered_method=True)
+        self.ListSecretHolders = channel.unary_unary(
+                '/rostra.v1.SecretsService/ListSecretHolders',
+                request_serializer=rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersResponse.FromString,
+                _registered_method=True)
+        self.ReplaceManagementSecret = channel.unary_unary(
+                '/rostra.v1.SecretsService/ReplaceManagementSecret',
+                request_serializer=rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretResponse.FromString,
+                _registered_method=True)
+        self.ExportSecrets = channel.unary_unary(
+                '/rostra.v1.SecretsService/ExportSecrets',
+                request_serializer=rostra_dot_v1_dot_secrets__pb2.ExportSecretsRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_secrets__pb2.ExportSecretsResponse.FromString,
+                _registered_method=True)
 
 
 class SecretsServiceServicer(object):
@@ -109,6 +124,29 @@ class SecretsServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListSecretHolders(self, request, context):
+        """ListSecretHolders lists all that can get a new secret, without the caller's token. It needs acl:read.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReplaceManagementSecret(self, request, context):
+        """ReplaceManagementSecret gives the caller's token another secret in one entry of the log, so the old secret cannot read the new one.
+        It needs a management token that does not expire.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ExportSecrets(self, request, context):
+        """ExportSecrets returns a present cluster.json, and creates its two invitations if they were revoked. It needs a management token that
+        does not expire, which becomes that of the file.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_SecretsServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -136,6 +174,21 @@ def add_SecretsServiceServicer_to_server(servicer, server):
                     servicer.GetRecoveryMark,
                     request_deserializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.SerializeToString,
+            ),
+            'ListSecretHolders': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListSecretHolders,
+                    request_deserializer=rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersResponse.SerializeToString,
+            ),
+            'ReplaceManagementSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.ReplaceManagementSecret,
+                    request_deserializer=rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretResponse.SerializeToString,
+            ),
+            'ExportSecrets': grpc.unary_unary_rpc_method_handler(
+                    servicer.ExportSecrets,
+                    request_deserializer=rostra_dot_v1_dot_secrets__pb2.ExportSecretsRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_secrets__pb2.ExportSecretsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -274,6 +327,87 @@ class SecretsService(object):
             '/rostra.v1.SecretsService/GetRecoveryMark',
             rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkRequest.SerializeToString,
             rostra_dot_v1_dot_secrets__pb2.GetRecoveryMarkResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListSecretHolders(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.SecretsService/ListSecretHolders',
+            rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersRequest.SerializeToString,
+            rostra_dot_v1_dot_secrets__pb2.ListSecretHoldersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReplaceManagementSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.SecretsService/ReplaceManagementSecret',
+            rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretRequest.SerializeToString,
+            rostra_dot_v1_dot_secrets__pb2.ReplaceManagementSecretResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ExportSecrets(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/rostra.v1.SecretsService/ExportSecrets',
+            rostra_dot_v1_dot_secrets__pb2.ExportSecretsRequest.SerializeToString,
+            rostra_dot_v1_dot_secrets__pb2.ExportSecretsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -49,6 +49,16 @@ class SecretsServiceStub:
     """
     GetRecoveryMark: _grpc.UnaryUnaryMultiCallable[_secrets_pb2.GetRecoveryMarkRequest, _secrets_pb2.GetRecoveryMarkResponse]
     """GetRecoveryMark returns what a backup must have now. Any server answers, after the leader has confirmed that its state is fresh."""
+    ListSecretHolders: _grpc.UnaryUnaryMultiCallable[_secrets_pb2.ListSecretHoldersRequest, _secrets_pb2.ListSecretHoldersResponse]
+    """ListSecretHolders lists all that can get a new secret, without the caller's token. It needs acl:read."""
+    ReplaceManagementSecret: _grpc.UnaryUnaryMultiCallable[_secrets_pb2.ReplaceManagementSecretRequest, _secrets_pb2.ReplaceManagementSecretResponse]
+    """ReplaceManagementSecret gives the caller's token another secret in one entry of the log, so the old secret cannot read the new one.
+    It needs a management token that does not expire.
+    """
+    ExportSecrets: _grpc.UnaryUnaryMultiCallable[_secrets_pb2.ExportSecretsRequest, _secrets_pb2.ExportSecretsResponse]
+    """ExportSecrets returns a present cluster.json, and creates its two invitations if they were revoked. It needs a management token that
+    does not expire, which becomes that of the file.
+    """
 
 @_typing.type_check_only
 class SecretsServiceAsyncStub(SecretsServiceStub):
@@ -71,6 +81,16 @@ class SecretsServiceAsyncStub(SecretsServiceStub):
     """
     GetRecoveryMark: _aio.UnaryUnaryMultiCallable[_secrets_pb2.GetRecoveryMarkRequest, _secrets_pb2.GetRecoveryMarkResponse]  # type: ignore[assignment]
     """GetRecoveryMark returns what a backup must have now. Any server answers, after the leader has confirmed that its state is fresh."""
+    ListSecretHolders: _aio.UnaryUnaryMultiCallable[_secrets_pb2.ListSecretHoldersRequest, _secrets_pb2.ListSecretHoldersResponse]  # type: ignore[assignment]
+    """ListSecretHolders lists all that can get a new secret, without the caller's token. It needs acl:read."""
+    ReplaceManagementSecret: _aio.UnaryUnaryMultiCallable[_secrets_pb2.ReplaceManagementSecretRequest, _secrets_pb2.ReplaceManagementSecretResponse]  # type: ignore[assignment]
+    """ReplaceManagementSecret gives the caller's token another secret in one entry of the log, so the old secret cannot read the new one.
+    It needs a management token that does not expire.
+    """
+    ExportSecrets: _aio.UnaryUnaryMultiCallable[_secrets_pb2.ExportSecretsRequest, _secrets_pb2.ExportSecretsResponse]  # type: ignore[assignment]
+    """ExportSecrets returns a present cluster.json, and creates its two invitations if they were revoked. It needs a management token that
+    does not expire, which becomes that of the file.
+    """
 
 class SecretsServiceServicer(metaclass=_abc_1.ABCMeta):
     """SecretsService changes the secrets in the log, which the nodes then fetch. Every agent and server offers it; the leader answers."""
@@ -120,5 +140,33 @@ class SecretsServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_secrets_pb2.GetRecoveryMarkResponse, _abc.Awaitable[_secrets_pb2.GetRecoveryMarkResponse]]:
         """GetRecoveryMark returns what a backup must have now. Any server answers, after the leader has confirmed that its state is fresh."""
+
+    @_abc_1.abstractmethod
+    def ListSecretHolders(
+        self,
+        request: _secrets_pb2.ListSecretHoldersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_secrets_pb2.ListSecretHoldersResponse, _abc.Awaitable[_secrets_pb2.ListSecretHoldersResponse]]:
+        """ListSecretHolders lists all that can get a new secret, without the caller's token. It needs acl:read."""
+
+    @_abc_1.abstractmethod
+    def ReplaceManagementSecret(
+        self,
+        request: _secrets_pb2.ReplaceManagementSecretRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_secrets_pb2.ReplaceManagementSecretResponse, _abc.Awaitable[_secrets_pb2.ReplaceManagementSecretResponse]]:
+        """ReplaceManagementSecret gives the caller's token another secret in one entry of the log, so the old secret cannot read the new one.
+        It needs a management token that does not expire.
+        """
+
+    @_abc_1.abstractmethod
+    def ExportSecrets(
+        self,
+        request: _secrets_pb2.ExportSecretsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_secrets_pb2.ExportSecretsResponse, _abc.Awaitable[_secrets_pb2.ExportSecretsResponse]]:
+        """ExportSecrets returns a present cluster.json, and creates its two invitations if they were revoked. It needs a management token that
+        does not expire, which becomes that of the file.
+        """
 
 def add_SecretsServiceServicer_to_server(servicer: SecretsServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

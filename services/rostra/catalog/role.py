@@ -290,7 +290,9 @@ class CatalogRole:
         handlers.add(add_SessionServiceServicer_to_server, self.sessions_servicer)
         handlers.add(add_RegistrationServiceServicer_to_server, RegistrationServicer(parts, self.session_renewals.renew))
         handlers.add(add_MaintenanceServiceServicer_to_server, MaintenanceServicer(parts, self.members, self._gossip))
-        handlers.add(add_SecretsServiceServicer_to_server, SecretsServicer(parts, self.secrets, self.members))
+        handlers.add(
+            add_SecretsServiceServicer_to_server, SecretsServicer(parts, self.secrets, self.members, self._consensus, self.admissions)
+        )
         handlers.add(add_QueryServiceServicer_to_server, QueryServicer(parts, self._rng))
         handlers.add(add_ConsoleServiceServicer_to_server, self.console_servicer)
         handlers.add(add_SnapshotServiceServicer_to_server, SnapshotServicer(parts))

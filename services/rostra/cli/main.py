@@ -115,12 +115,14 @@ CLIENTS = {
     "query read": "Show a prepared query",
     "query update": "Replace a prepared query",
     "reload": "Make an agent read its configuration again",
+    "rotate all": "Shut out a stolen server, and replace all secrets",
     "rotate authority": "Replace the authority and all certificates while the cluster runs",
     "rotate backup-key": "Replace the key to which the servers seal backups",
     "rotate gossip-key": "Replace the gossip key while the cluster runs",
     "rotate status": "Show the progress of a change of the gossip key or the authority",
     "rotate token": "Replace the management token",
     "rtt": "Estimate the round-trip time between two nodes",
+    "secrets export": "Write the files of rostra init again, with the present secrets",
     "services deregister": "Remove services from an agent",
     "services register": "Register services with an agent",
     "snapshot restore": "Replace the catalog with a saved one",
@@ -163,7 +165,19 @@ ACCESS_CONTROL = "Manage access control: tokens, policies, roles and logins; ros
 COMMANDS = {**CLIENTS, **TOOLS}
 """Those that run to their end."""
 NOT_ON_WINDOWS = frozenset(
-    {"completion", "init", "lock", "move back", "move check", "rotate backup-key", "rotate token", "validate", "watch"}
+    {
+        "completion",
+        "init",
+        "lock",
+        "move back",
+        "move check",
+        "rotate all",
+        "secrets export",
+        "rotate backup-key",
+        "rotate token",
+        "validate",
+        "watch",
+    }
 )
 """They signal other programs, or load parts of the agent."""
 WIDTH = 120
@@ -259,7 +273,7 @@ def function_of(command: str) -> Callable[[Sequence[str]], int | None]:
     ``acl policy read`` is ``run_read`` in ``acl_policy``."""
     words = command.replace("-", "_").split()
     is_shared = words[0] in ("catalog", "node", "operator", "query", "services") or (words[0], len(words)) in (("acl", 3), ("invite", 2))
-    if (words[0] == "rotate" and words[1] not in ("token", "backup_key")) or (words[0], len(words)) == ("kv", 3):
+    if (words[0] == "rotate" and words[1] not in ("all", "token", "backup_key")) or (words[0], len(words)) == ("kv", 3):
         is_shared = True
     verb = f"_{words.pop()}" if is_shared else ""
     module = importlib.import_module(f"rostra.cli.commands.{'_'.join(words)}")

@@ -175,9 +175,8 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
         await self._require(Level.WRITE, request.header)
         if self._admissions is None:
             raise Conflict("this cluster has no invitations: only a secure cluster has them (rostra init)")
-        written = await self._write(
-            self._admissions.new_invitation(Invitation(request.for_servers, request.max_uses), request.ttl_ns), request.header
-        )
+        terms, ttl_ns = Invitation(request.for_servers, request.max_uses), None if request.never_expires else request.ttl_ns
+        written = await self._write(self._admissions.new_invitation(terms, ttl_ns), request.header)
         assert isinstance(written, Token), "an invitation is a token"
         return acl_pb2.CreateInvitationResponse(
             token=token_to_proto(replace(written, secret_id="")), text=self._admissions.text_of(written)

@@ -1,6 +1,8 @@
 """The catalog's part of admission (docs/design/admission.md).
 
 ``admissions``  makes invitations, and decides who joins
+``invitations`` which invitations belong to the files of ``rostra init``, and which are outdated
+``holders``     finds all that can get a new secret
 ``members``     lists the admitted nodes, and removes one
 ``roll_call``   the leader ends silent records, and deregisters the nodes that have none
 ``leases``      the records of servers whose engine keeps no list of absent members

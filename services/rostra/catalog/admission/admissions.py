@@ -16,6 +16,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from rostra.catalog.admission.invitations import description, invitation_of_files, replacement
 from rostra.catalog.admission.leases import may_store_record
 from rostra.catalog.cluster.admitted import BY_AUTHORITY, BY_INVITATION, is_admitted_server, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
@@ -26,6 +27,7 @@ from rostra.catalog.serving.read_service import FreshReads
 from rostra.catalog.store.store import Store, fold
 from rostra.common.access.identities import DNS
 from rostra.common.access.levels import Level, Resource
+from rostra.common.admission.cluster_file import ClusterFile, FirstTokens
 from rostra.common.admission.invitation import Invite
 from rostra.common.model.access import (
     RESERVED,
@@ -100,8 +102,8 @@ class Admissions:
         self._settings = settings
         self._clock_ns = clock_ns
 
-    def new_invitation(self, terms: Invitation, ttl_ns: int) -> SetAccess:
-        """The command that stores an invitation."""
+    def new_invitation(self, terms: Invitation, ttl_ns: int | None, *, is_for_files: bool = False) -> SetAccess:
+        """The command that stores an invitation. ``ttl_ns`` None: it never expires."""
         if ttl_ns and not SECOND_NS <= ttl_ns <= MAX_TTL_NS:
             raise BadRequest("TTL: an invitation is valid for one second to 365 days", field="TTL")
         self.servers()  # without them it would have no text
@@ -109,21 +111,40 @@ class Admissions:
         token = Token(
             str(uuid.uuid4()),
             str(uuid.uuid4()),
-            f"invitation for {'servers' if terms.for_servers else 'clients'}",
+            description(self._fingerprint, for_servers=terms.for_servers, is_for_files=is_for_files),
             is_local=True,
             create_time_ns=now_ns,
-            expiration_time_ns=now_ns + (ttl_ns or DEFAULT_TTL_NS),
+            expiration_time_ns=0 if ttl_ns is None else now_ns + (ttl_ns or DEFAULT_TTL_NS),
             invitation=terms,
         )
         return SetAccess(token, create=True)
 
+    async def cluster_file(self, management: str) -> ClusterFile:
+        """The present ``cluster.json`` with this management token. The log must have the secrets. The file has no ancestors: a cluster
+        that begins from it has restored nothing."""
+        tokens = FirstTokens(management, await self._secret_for_files(for_servers=True), await self._secret_for_files(for_servers=False))
+        addresses = tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server)))
+        secrets = self._store.access.heritage
+        assert secrets is not None
+        return ClusterFile(self._parts.identity.datacenter, addresses, replace(secrets, ancestors=()), tokens)
+
+    async def _secret_for_files(self, *, for_servers: bool) -> str:
+        """Creates the invitation, or notes that its text names the present CA from now on."""
+        command = self.new_invitation(Invitation(for_servers), None, is_for_files=True)
+        new, old = command.record, invitation_of_files(self._store.access, for_servers=for_servers)
+        assert isinstance(new, Token)
+        if old is None:
+            await self._parts.writes.write(command)
+        elif old.description != new.description:
+            await self._parts.writes.write(replacement(old, replace(old, description=new.description)))
+        return (old or new).secret_id
+
     def text_of(self, token: Token) -> str:
         """What ``-invite`` takes."""
         assert token.invitation is not None
-        secrets = self._store.access.heritage
         return Invite(
             tuple(issuer.address for server in self.servers() if (issuer := issuer_of(server))),
-            fingerprint_of(secrets.authority) if secrets and secrets.former_authorities else self._settings.fingerprint,
+            self._fingerprint,
             token.secret_id,
             token.invitation.for_servers,
             token.expiration_time_ns // SECOND_NS,
@@ -186,6 +207,12 @@ class Admissions:
     @property
     def _store(self) -> Store:
         return self._parts.driver.state.store
+
+    @property
+    def _fingerprint(self) -> bytes:
+        """That of the present CA."""
+        secrets = self._store.access.heritage
+        return fingerprint_of(secrets.authority) if secrets and secrets.former_authorities else self._settings.fingerprint
 
     async def _use(self, command: AdmitNode) -> int:
         """Writes the command. It gets a date only if the time of the log is so far ahead that a valid invitation is refused, because a

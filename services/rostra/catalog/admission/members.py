@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import NoReturn
 
 from rostra.catalog import metrics
+from rostra.catalog.admission.invitations import invitation_of_files
 from rostra.catalog.cluster.admitted import fits, is_admitted_server, membership_of
 from rostra.catalog.cluster.autopilot import is_lost
 from rostra.catalog.cluster.member_tracker import MemberTracker
@@ -45,15 +46,17 @@ class Members:
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
         """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""
         record = self._store.access.member(name)
-        if record is None and not self._tracker.named(name):
+        if record is None and not self._tracker.named(name) and not await self._leave_raft(name):
             raise NotFound("no admitted node and no member of gossip has this name")
         known = Membership() if record is None else membership_of(self._store, record)
         services = sorted({each.name for each in self._store.services_on(fold(name))} - {CONSUL_SERVICE}) if record is not None else []
         is_server = await self._leave_raft(name) or known.is_server
         invited = self._store.access.tokens.get(known.invitation_id)
-        is_valid = invited is not None and _admits(invited)
-        if revokes and is_valid:
-            await self._write(RemoveAccess(AccessKind.TOKEN, known.invitation_id), author)
+        if known.is_server and not known.invitation_id:  # it has started with the secrets of cluster.json
+            invited = invitation_of_files(self._store.access, for_servers=True)
+        invitation_id = invited.accessor_id if invited is not None and _admits(invited) else ""
+        if revokes and invitation_id:
+            await self._write(RemoveAccess(AccessKind.TOKEN, invitation_id), author)
         if record is not None:
             await self._write(RemoveAccess(AccessKind.TOKEN, record.accessor_id), author)
             metrics.ENDED_MEMBERS.labels("removed").inc()
@@ -62,7 +65,7 @@ class Members:
         for member in self._tracker.named(name):
             with suppress(RostraError):  # nobody believes the member any more, and a running one refutes this anyway
                 await self._gossip.force_leave(member.name)
-        return NodeRemoval(record is not None, is_server, known.invitation_id if is_valid else "", revokes and is_valid, tuple(services))
+        return NodeRemoval(record is not None, is_server, invitation_id, revokes and bool(invitation_id), tuple(services))
 
     async def step_aside(self) -> NoReturn:
         """Prepares the removal of this server, which another one must do: outside Raft, it cannot finish. Raises ``NotLeader`` when

@@ -11,6 +11,7 @@ from rostra.catalog.cluster.admitted import is_admitted_server, membership_of
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import FreshReads
+from rostra.catalog.store.access_tables import member_name
 from rostra.catalog.store.store import fold
 from rostra.common.model.access import Membership, NoteMember, digest
 from rostra.common.model.admission import Heritage
@@ -39,7 +40,7 @@ class Reports:
         store = self._parts.driver.state.store
         # Read together, so that a node never gets secrets that were made after its removal.
         token, heritage = store.access.member(node), store.access.heritage
-        if token is None or digest(token.secret_id) != digest(secret):
+        if token is None or not member_name(token) or digest(token.secret_id) != digest(secret):
             raise PermissionDenied(f"{node} is no member of the cluster: it was removed, or its credential has ended")
         known = token.membership or Membership()
         if known.key and (known.key != report.key or (not is_signed and (known.is_server or known.fetches_keys))):

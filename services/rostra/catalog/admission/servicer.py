@@ -7,31 +7,39 @@ import contextlib
 import os
 from typing import Any, Final
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
+from rostra.catalog.admission.admissions import Admissions
 from rostra.catalog.admission.backup_key import saving_servers, with_backup_key
+from rostra.catalog.admission.holders import access_holders, member_holders
+from rostra.catalog.admission.invitations import replacement
 from rostra.catalog.admission.secrets import LOOK_S, SecretsKeeper
 from rostra.catalog.admission.steps import gossip_step, with_new_key, with_single_step
 from rostra.catalog.backup.mark import recovery_mark
 from rostra.catalog.cluster.admitted import is_admitted_server
 from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.core.restore_trust import is_management
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.serving.audit import Change
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
+from rostra.catalog.store.access_tables import member_name
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
+from rostra.common.model.access import ANONYMOUS_TOKEN, RESERVED, Token
+from rostra.common.model.access_rules import is_uuid
 from rostra.common.model.admission import Heritage
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.members import MemberStatus
 from rostra.common.model.servers import is_server
 from rostra.common.role_clients.calls import answer_of
+from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.role_clients.secrets import FOLLOW_S, SavingServer
 from rostra.common.rpc.caller import CLIENT, client_addresses
-from rostra.errors import BadRequest, Conflict
+from rostra.errors import BadRequest, Conflict, NotReady, PermissionDenied
 from rostra.v1 import common_pb2, secrets_pb2
 from rostra.v1.secrets_pb2_grpc import SecretsServiceServicer, SecretsServiceStub
 
@@ -40,10 +48,19 @@ NOT_ADMITTING: Final = "this cluster does not keep its secrets: only a secure cl
 
 
 class SecretsServicer(Servicer, SecretsServiceServicer):
-    """``keeper`` is None unless the cluster admits its nodes. If there are secrets, a follower passes each call to the leader, once."""
+    """``keeper`` is None unless the cluster admits its nodes. If there are secrets, a follower passes each change to the leader, once."""
 
-    def __init__(self, parts: CatalogParts, keeper: SecretsKeeper | None, members: MemberTracker) -> None:
+    def __init__(
+        self,
+        parts: CatalogParts,
+        keeper: SecretsKeeper | None,
+        members: MemberTracker,
+        consensus: ConsensusClient,
+        admissions: Admissions | None,
+    ) -> None:
         super().__init__(parts)
+        self._consensus = consensus
+        self._admissions = admissions
         self._parts = parts
         self._members = members
         self._keeper = keeper
@@ -117,6 +134,62 @@ class SecretsServicer(Servicer, SecretsServiceServicer):
         (await self._fresh_caller(request.header)).require(Resource.NODE, Level.READ, self._parts.identity.name)
         secrets = self._parts.heritage()
         return secrets_pb2.GetRecoveryMarkResponse(mark=recovery_mark(self._parts), backup_key=secrets.seal_to if secrets else "")
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def ListSecretHolders(self, request: secrets_pb2.ListSecretHoldersRequest, context: Any) -> Any:
+        caller = await self._fresh_caller(request.header)
+        caller.require(Resource.ACL, Level.READ)
+        self._secrets()
+        write_indexes = self._state.store.access.write_indexes  # first, so that a write during the search counts as a later one
+        configuration = await self._consensus.get_configuration(from_leader=True)
+        holders = await access_holders(self._state.store.access, caller.accessor_id)
+        if not self._members.is_current:
+            raise NotReady("this server's gossip has not named the members yet")
+        store, (_, secrets) = self._state.store, self._secrets()
+        holders = [*member_holders(store, self._members, configuration.members), *holders]
+        own = store.access.tokens.get(caller.accessor_id)
+        return secrets_pb2.ListSecretHoldersResponse(
+            holders=[secrets_pb2.SecretHolder(**asdict(each)) for each in holders],
+            write_indexes=write_indexes,
+            token_index=own.modify_index if own else 0,
+            fingerprints=[each.hex() for each in secrets.fingerprints],
+            backup_key=secrets.seal_to,
+            engine=configuration.engine,
+            is_open=self._access.is_open,
+        )
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def ReplaceManagementSecret(self, request: secrets_pb2.ReplaceManagementSecretRequest, context: Any) -> Any:
+        caller = await self._fresh_caller(request.header)
+        with self._audit.record(Change("rotate", "token", id=caller.accessor_id), request.header.request_id) as recording:
+            old = self._management_token(caller)
+            if not is_uuid(request.secret_id) or request.secret_id.startswith(RESERVED) or self._access.is_secret(request.secret_id):
+                raise BadRequest("SecretID: expected a new, random UUID", field="SecretID")
+            index = await self._commands.write(replacement(old, replace(old, secret_id=request.secret_id, invitation=None)))
+            recording.outcome = CommandOutcome(index)
+        return secrets_pb2.ReplaceManagementSecretResponse(index=index)
+
+    @in_any_datacenter(SecretsServiceStub)
+    async def ExportSecrets(self, request: secrets_pb2.ExportSecretsRequest, context: Any) -> Any:
+        caller = await self._fresh_caller(request.header)
+        with self._audit.record(Change("export", "secrets of the cluster"), request.header.request_id) as recording:
+            token = self._management_token(caller)
+            assert self._admissions is not None, "a cluster with secrets admits its nodes"
+            file = await self._admissions.cluster_file(token.secret_id)
+            recording.outcome = CommandOutcome(self._state.applied_index)
+        return secrets_pb2.ExportSecretsResponse(cluster_file=file.text)
+
+    def _management_token(self, caller: Caller) -> Token:
+        """The caller's token, if it is fit for ``admin.env``."""
+        caller.require(Resource.ACL, Level.WRITE)
+        self._secrets()
+        access = self._state.store.access
+        token = access.tokens.get(caller.accessor_id)
+        if token is None or token.accessor_id == ANONYMOUS_TOKEN or member_name(token) or not is_management(token, access.roles):
+            raise PermissionDenied("Permission denied: this needs a management token")
+        if token.expiration_time_ns or token.auth_method:
+            raise PermissionDenied("Permission denied: this needs a management token that does not expire, and is not from a login")
+        return token
 
     def _saving_servers(self) -> list[SavingServer]:
         alive = (each for each in self._members.members.values() if each.status is MemberStatus.ALIVE)

@@ -98,6 +98,11 @@ class AccessControl:
         self._as_of: tuple[CatalogState, int] | None = None
         self._report = Refusals()
 
+    @property
+    def is_open(self) -> bool:
+        """Whether a token without rights is allowed all but access control."""
+        return self._reports or not self._denies_by_default
+
     def close(self, refusal: str) -> None:
         """Refuses every request that needs a right, with this reason. An empty one ends that."""
         self.refusal, self.is_on = refusal, bool(refusal) or self.mode.has_tokens

@@ -42,13 +42,15 @@ def changed_key(record: Changing) -> str:
 class AccessTable(Table[str, R]):
     """Records by folded ID, and also by ``other_key``, which is unique too."""
 
-    __slots__ = ("_by_other", "_journal", "_other_key")
+    __slots__ = ("_by_other", "_journal", "_other_key", "write_indexes")
 
     def __init__(self, journal: Journal, other_key: Callable[[R], Any]) -> None:
         super().__init__()
         self._journal = journal
         self._other_key = other_key
         self._by_other: dict[Any, str] = {}
+        self.write_indexes: tuple[int, ...] = ()
+        """The log indexes of the last two writes that may have granted a right, also of records that are deleted since."""
 
     def set(self, key: str, record: R | None) -> None:
         """Stores the record under its folded ID. None removes it."""
@@ -61,6 +63,8 @@ class AccessTable(Table[str, R]):
             del self._by_other[self._other_key(old)]
         if record is not None:
             self._by_other[self._other_key(record)] = key
+            if index := _granting_index(old, record):
+                self.write_indexes = tuple(sorted({*self.write_indexes, index})[-2:])
         super().set(key, record)
 
     def rival(self, key: str, record: R) -> R | None:
@@ -145,6 +149,11 @@ class AccessTables:
         secrets = self.secrets.get(ONLY)
         return None if secrets is None else secrets.heritage
 
+    @property
+    def write_indexes(self) -> list[int]:
+        """The last two of all tables. Only for comparisons: a server that loads a snapshot does not know those of deleted records."""
+        return sorted({index for table in self.by_kind.values() for index in table.write_indexes})[-2:]
+
     def member(self, node: str) -> Token | None:
         """The token of the admitted node with this name. It has no ``membership`` until the node reports to a cluster with a
         ``heritage``."""
@@ -154,6 +163,15 @@ class AccessTables:
         """The record of that kind with that ID, or name of an auth method."""
         found: AccessRecord | None = self.by_kind[kind].get(record_id.lower())
         return found
+
+
+def _granting_index(old: Changing | None, new: Changing) -> int:
+    """The index of the write; 0 for a login, and for the report of a node."""
+    if isinstance(new, Token) and isinstance(old, Token):
+        return new.modify_index if (old.links, old.invitation) != (new.links, new.invitation) else 0
+    if isinstance(new, Token):
+        return 0 if new.auth_method else new.create_index
+    return int(getattr(new, "modify_index", 0))
 
 
 def member_name(token: Token) -> str:

@@ -54,7 +54,7 @@ def run(arguments: Sequence[str]) -> None:
     if not options.arguments or not options.arguments[0]:
         raise BadRequest("Give the folder for the secrets: rostra init DIR")
     folder = options.arguments[0]
-    servers = tuple(dict.fromkeys(_address(each.strip()) for names in options.servers or () for each in names.split(",")))
+    servers = server_addresses(options.servers)
     datacenter, domain = _names(options.datacenter, options.domain)
     from rostra.agent.admission.entry import new_heritage
     from rostra.common.backup.seal import new_key
@@ -71,6 +71,11 @@ def run(arguments: Sequence[str]) -> None:
     }
     _write_all(folder, files)
     print_line(_next_steps(folder, cluster))
+
+
+def server_addresses(values: Sequence[str]) -> tuple[str, ...]:
+    """The admission ports that the flag ``-servers`` names."""
+    return tuple(dict.fromkeys(_address(each.strip()) for names in values for each in names.split(",")))
 
 
 def _address(text: str) -> str:

@@ -6,6 +6,7 @@ import json
 from collections.abc import Sequence
 
 from rostra.cli.commands.node import FORBIDDEN, what_remains
+from rostra.cli.commands.rotate import changes_left
 from rostra.cli.flags import Parser, add_http_flags
 from rostra.cli.http_api import NOT_FOUND, OK, Api, path_of
 from rostra.cli.output import complain, print_json, print_line, print_table
@@ -30,11 +31,12 @@ def run(arguments: Sequence[str]) -> None:
     add_http_flags(parser)
     parser.switch("server", "Invite servers instead of clients.")
     parser.unsigned("uses", "Admit at most this many machines. By default, any number.")
-    parser.value("ttl", "How long the invitation is valid, such as 10m or 24h.", default="1h", metavar="duration")
+    parser.value("ttl", "How long the invitation is valid, such as 10m or 24h, or never for no expiry.", default="1h", metavar="duration")
     options = parser.parse(arguments)
     body = json.dumps({"Server": options.server, "Uses": options.uses, "TTL": options.ttl}).encode()
     made = json.loads(Api(options).ask("PUT", "/v1/acl/invitation", "creating the invitation", body=body).body)
-    complain(f"Invitation {made['ID']} for {_kind(options.server)}, valid until {_time(made['ExpirationTime'])}")
+    validity = f"valid until {_time(made['ExpirationTime'])}" if made["ExpirationTime"] else "valid until it is revoked"
+    complain(f"Invitation {made['ID']} for {_kind(options.server)}, {validity}")
     print_line(made["Invitation"])
 
 
@@ -43,14 +45,17 @@ def run_list(arguments: Sequence[str]) -> None:
     add_http_flags(parser)
     parser.value("format", "json: the API's answer, for programs.", default="pretty", metavar="format", choices=("pretty", "json"))
     options = parser.parse(arguments)
-    found = Api(options).get("/v1/acl/invitations", "listing the invitations", list)
+    api = Api(options)
+    found = api.get("/v1/acl/invitations", "listing the invitations", list)
     if options.format == "json":
         print_json(found)
         return
-    rows = [
-        (each["ID"], _kind(each["Server"]), f"{each['Used']} of {each['Uses'] or 'any'}", _time(each["ExpirationTime"])) for each in found
-    ]
+    outdated = {name for name, left in changes_left(api).items() if left < 0} if found else set()
+    expiry = {each["ID"]: "outdated" if each["ID"] in outdated else _time(each["ExpirationTime"]) for each in found}
+    rows = [(each["ID"], _kind(each["Server"]), f"{each['Used']} of {each['Uses'] or 'any'}", expiry[each["ID"]]) for each in found]
     print_table([("ID", "For", "Used", "Expires"), *rows])
+    if outdated:
+        complain("An outdated invitation names a CA of six or more changes ago. Replace it by rostra secrets export, or rostra invite.")
 
 
 def run_revoke(arguments: Sequence[str]) -> None:

@@ -57,6 +57,8 @@ def run_remove(arguments: Sequence[str]) -> None:
     print_line(f"Removed {name}" if done["WasAdmitted"] else f"{name} is not admitted. Check rostra invite list for its invitation")
     for line in what_remains(done):
         print_line(line)
+    if options.revoke_invitation and not done["InvitationRevoked"]:
+        print_line("Revoked no invitation: the cluster knows no valid one of this node. rostra invite list shows the others")
     if older := [each["Node"] for each in api.get("/v1/acl/nodes", "listing the nodes", list) if not each["RenewalTime"]]:
         print_line(
             f"The servers still accept its certificate if version 0.3 has issued it, until all nodes have renewed theirs. {len(older)} "
@@ -80,8 +82,8 @@ def what_remains(done: Mapping[str, Any]) -> Iterator[str]:
         yield f"It had the tokens of these services: {', '.join(done['Services'])}. Replace them; rostra acl token list shows all tokens"
     if done["Server"]:
         yield (
-            "It was a server, and knew every secret. If it is in the wrong hands, run rostra rotate authority and rostra rotate token, "
-            "revoke all invitations, and replace all other tokens. If the log is on etcd, first revoke its login there"
+            "It was a server, and knew every secret. If it is in the wrong hands, run rostra rotate all. "
+            "If the log is on etcd, first revoke its login there"
         )
 
 

@@ -50,17 +50,22 @@ def run_authority(arguments: Sequence[str]) -> None:
         "rotate authority",
         """
         Replaces the authority and the certificates of all nodes while the cluster runs, and waits until no living node trusts the old
-        authority. A node that is off follows when it returns. Invitations stay valid.
+        authority. A node that is off follows when it returns. Invitations stay valid for six changes.
 
         The change goes on if this command ends. It needs a secure cluster.
         """,
     )
     add_http_flags(parser)
     api = Api(parser.parse(arguments))
+    if ending := [name for name, left in changes_left(api).items() if 0 <= left <= 1]:
+        complain(
+            f"Warning: an invitation survives six changes of the CA. This change or the next one outdates {_names(ending)}. "
+            "Afterwards, run rostra secrets export, or rostra invite, and replace the copies."
+        )
     change(api, "authority")
     for each in api.get("/v1/acl/invitations", "listing the invitations", list):
         if each["Server"] and not 0 < each["Uses"] <= each["Used"]:
-            print_line(f"An invitation for servers gives the new key to its holder. To end it: rostra invite revoke {each['ID']}")
+            print_line(f"An invitation for servers gives the new key to its holder. To revoke it: rostra invite revoke {each['ID']}")
     wait_for_backup(api)
 
 
@@ -113,6 +118,20 @@ def change(api: Api, what: Secret) -> None:
     print_line(
         f"Changed the {name} on {status['Nodes']:,} node{'' if status['Nodes'] == 1 else 's'}. Nodes that are off follow when they return."
     )
+
+
+def finish(api: Api, what: Secret) -> None:
+    """Waits for the steps of a change that is under way."""
+    status = _status(api)
+    if status[_FIELDS[what]]["Step"] < status[_FIELDS[what]]["Steps"]:
+        _watch(api, what, status)
+
+
+def changes_left(api: Api) -> dict[str, int]:
+    """How many further changes of the CA each invitation survives, by its ID; -1: it is outdated. Empty with servers of version 0.4."""
+    answer = api.ask("GET", f"{PATH}/holders", "reading the invitations", accepted=(200, 404, 409, 501))
+    holders = json.loads(answer.body)["Holders"] if answer.status == 200 else ()
+    return {each["Name"]: each["ChangesLeft"] for each in holders if each["Kind"] == "invitation"}
 
 
 def wait_for_backup(api: Api) -> bool:

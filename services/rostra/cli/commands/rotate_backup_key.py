@@ -39,8 +39,8 @@ def run(arguments: Sequence[str]) -> None:
     wait_for_backup(api)
 
 
-def change(api: Api, file: Path | None, to: str = "") -> None:
-    """Makes the cluster seal to a new key in ``file``, or without a file to the public key ``to``. Returns when the log has the key.
+def change(api: Api, file: Path | None, to: str = "") -> str:
+    """Makes the cluster seal to a new key in ``file``, or without a file to the public key ``to``. Returns the key once the log has it.
     Raises ``Conflict`` or ``Refused`` if a server would not follow."""
     if file is None:
         try:
@@ -59,6 +59,7 @@ def change(api: Api, file: Path | None, to: str = "") -> None:
     print_line(f"New backups are sealed to {to}.")
     if older := [each["Node"] for each in json.loads(answer.body)["Backups"]["Servers"] if each["Older"]]:
         complain(f"Warning: version 0.4 runs on {', '.join(older)}. If backup.seal_to is set there, that key stays in use.")
+    return to
 
 
 def _add_key(file: Path) -> str:

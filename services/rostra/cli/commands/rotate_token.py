@@ -59,33 +59,33 @@ def run(arguments: Sequence[str]) -> None:
         raise BadRequest(f"There is no {DEFAULT_FILE} in this folder: name the file for the new token with -file", field="file")
     if path.exists() and not path.is_file():
         raise BadRequest(f"-file {path}: this is not a file, so it cannot keep the new token", field="file")
-    with _alone(path.resolve()):
-        file = _TokenFile(path)
+    with alone(path.resolve()):
+        file = TokenFile(path)
         if not file.value(TO_DELETE):
             _create(options, file)
         _delete(options, file)
     print_line(f"Done. Load the new token: . {shlex.quote(str(path.absolute()))}")
 
 
-def _create(options: Namespace, file: _TokenFile) -> None:
+def _create(options: Namespace, file: TokenFile) -> None:
     secret = file.value(TO_CREATE)
-    new = _token_of(_with(options, secret)) if secret else None
-    old = _token_of(_with(options, file.value(TOKEN))) if new else _present(options, file)
+    new = token_of(with_token(options, secret)) if secret else None
+    old = token_of(with_token(options, file.value(TOKEN))) if new else _present(options, file)
     if new is None:
         assert old is not None
         secret = secret or str(uuid.uuid4())
         file.write(old["SecretID"], TO_CREATE + secret)
         print_line(f"Stored the new secret in {file.path}")
         wish = {"SecretID": secret, **{field: old[field] for field in KEPT if old.get(field) and old[field] != CONFIGURED}}
-        new = AccessObjects(_with(options, old["SecretID"]), TOKENS).create(wish)
+        new = AccessObjects(with_token(options, old["SecretID"]), TOKENS).create(wish)
     print_line(f"Created the token {new['AccessorID']}")
     file.write(secret, TO_DELETE + old["AccessorID"] if old else "")
 
 
-def _present(options: Namespace, file: _TokenFile) -> Object:
+def _present(options: Namespace, file: TokenFile) -> Object:
     """The token to replace. The shell may still have one that an earlier run has deleted: then it is the file's."""
-    in_use = _token_of(Api(options))
-    of_file = _token_of(_with(options, file.value(TOKEN)))
+    in_use = token_of(Api(options))
+    of_file = token_of(with_token(options, file.value(TOKEN)))
     if file.value(TOKEN) and of_file is None:  # it may be the only copy of another cluster's token
         raise BadRequest(f"This cluster does not know the token in {file.path}: check the address, or name another file", field="file")
     if in_use and of_file and in_use["AccessorID"] != of_file["AccessorID"]:
@@ -98,12 +98,12 @@ def _present(options: Namespace, file: _TokenFile) -> Object:
     return token
 
 
-def _delete(options: Namespace, file: _TokenFile) -> None:
+def _delete(options: Namespace, file: TokenFile) -> None:
     secret, old = file.value(TOKEN), file.value(TO_DELETE)
     if old and options.keep_old:
         print_line(f"The old token still works. When no program uses it, run: rostra acl token delete -id {old}")
     elif old:
-        tokens = AccessObjects(_with(options, secret), TOKENS)
+        tokens = AccessObjects(with_token(options, secret), TOKENS)
         found = next((each for each in tokens.all({"policy": MANAGEMENT_POLICY}) if each["AccessorID"] == old), None)
         if found is not None:
             tokens.delete(old)
@@ -114,13 +114,13 @@ def _delete(options: Namespace, file: _TokenFile) -> None:
     file.write(secret, "")
 
 
-def _with(options: Namespace, secret: str) -> Api:
+def with_token(options: Namespace, secret: str) -> Api:
     """The same agent, asked with this token and no other."""
     environ = {name: value for name, value in os.environ.items() if not name.startswith("CONSUL_HTTP_TOKEN")}
     return Api(Namespace(**{**vars(options), "token": secret, "token_file": ""}), environ)
 
 
-def _token_of(api: Api) -> Object | None:
+def token_of(api: Api) -> Object | None:
     """None if there is no token, or the cluster does not know it. Raises if that is not certain."""
     if not api.has_token:
         return None
@@ -134,7 +134,7 @@ def _token_of(api: Api) -> Object | None:
 
 
 @contextlib.contextmanager
-def _alone(path: Path) -> Iterator[None]:
+def alone(path: Path) -> Iterator[None]:
     """The lock is a file of its own, because the token's file is replaced."""
     try:
         descriptor = lock_file(path.with_name(f".{path.name}.lock"))
@@ -146,7 +146,7 @@ def _alone(path: Path) -> Iterator[None]:
         os.close(descriptor)
 
 
-class _TokenFile:
+class TokenFile:
     """A file for a shell. Its other lines stay as they are."""
 
     def __init__(self, path: Path) -> None:

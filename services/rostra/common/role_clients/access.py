@@ -88,9 +88,11 @@ class AccessClient(ServerClient):
         request = acl_pb2.CloneAclTokenRequest(accessor_id=accessor_id, description=description)
         return token_from_proto((await self._call("CloneAclToken", request, Repeat.NEVER)).token)
 
-    async def invite(self, terms: Invitation, ttl_ns: int = 0) -> tuple[Token, str]:
+    async def invite(self, terms: Invitation, ttl_ns: int = 0, *, never_expires: bool = False) -> tuple[Token, str]:
         """Makes an invitation. Returns its token without the secret, and the text for ``-invite``."""
-        request = acl_pb2.CreateInvitationRequest(for_servers=terms.for_servers, max_uses=terms.max_uses, ttl_ns=ttl_ns)
+        request = acl_pb2.CreateInvitationRequest(
+            for_servers=terms.for_servers, max_uses=terms.max_uses, ttl_ns=ttl_ns, never_expires=never_expires
+        )
         answer = await self._call("CreateInvitation", request, Repeat.NEVER)
         return token_from_proto(answer.token), answer.text
 

@@ -71,6 +71,29 @@ class SecretsStatus(Struct, frozen=True):
         return f"SecretsStatus(epoch={self.epoch})"
 
 
+class Holder(Struct, frozen=True):
+    """A node, token, invitation or auth method that can get a new secret. The fields are described at ``SecretHolder`` in secrets.proto."""
+
+    kind: str
+    name: str
+    details: str
+    index: int = 0
+    is_alive: bool = False
+    changes_left: int = 0
+
+
+class Holders(Struct, frozen=True):
+    """The fields are described at ``ListSecretHoldersResponse`` in secrets.proto."""
+
+    holders: tuple[Holder, ...]
+    write_indexes: tuple[int, ...]
+    token_index: int
+    fingerprints: tuple[str, ...]
+    backup_key: str
+    engine: str
+    is_open: bool
+
+
 class SecretsClient(ServerClient):
     """A server before version 0.4 answers with ``Unsupported``."""
 
@@ -83,6 +106,22 @@ class SecretsClient(ServerClient):
         """Returns when the log has the first step."""
         request = secrets_pb2.BeginSecretChangeRequest(kind=secrets_pb2.SecretKind.ValueType(kind.value))
         return _status((await self._call("BeginSecretChange", request)).status)
+
+    async def holders(self) -> Holders:
+        """All that can get a new secret, without the caller's token."""
+        found = await self._call("ListSecretHolders", secrets_pb2.ListSecretHoldersRequest())
+        holders = tuple(Holder(*(getattr(each, name) for name in Holder.__struct_fields__)) for each in found.holders)
+        indexes, fingerprints = tuple(found.write_indexes), tuple(found.fingerprints)
+        return Holders(holders, indexes, found.token_index, fingerprints, found.backup_key, found.engine, found.is_open)
+
+    async def replace_token(self, secret: str) -> None:
+        """Gives the caller's management token this secret."""
+        answer = await self._call("ReplaceManagementSecret", secrets_pb2.ReplaceManagementSecretRequest(secret_id=secret), Repeat.NEVER)
+        await self._servers.catch_up(answer.index)
+
+    async def export(self) -> str:
+        """The text of a present ``cluster.json``."""
+        return str((await self._call("ExportSecrets", secrets_pb2.ExportSecretsRequest(), Repeat.NEVER)).cluster_file)
 
     async def change_key(self, action: KeyAction, key: bytes) -> SecretsStatus:
         """Takes one step. Followers without ``has_keys`` have not followed within ``FOLLOW_S``."""

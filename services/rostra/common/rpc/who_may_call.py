@@ -220,6 +220,9 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
             "PUT /v1/operator/secrets/gossip-key, PUT /v1/operator/secrets/authority",
             OPERATOR,
         ),
+        "ListSecretHolders": _everywhere(Token("acl:read"), "GET /v1/operator/secrets/holders", OPERATOR),
+        "ReplaceManagementSecret": _everywhere(Token("a management token"), "PUT /v1/operator/secrets/token", OPERATOR),
+        "ExportSecrets": _everywhere(Token("a management token"), "PUT /v1/operator/secrets/export", OPERATOR),
         "ChangeGossipKey": _everywhere(
             Token("keyring:write"), "POST /v1/operator/keyring, PUT /v1/operator/keyring, DELETE /v1/operator/keyring", OPERATOR
         ),

@@ -90,6 +90,9 @@ GET /v1/operator/secrets
 PUT /v1/operator/secrets/gossip-key
 PUT /v1/operator/secrets/authority
 PUT /v1/operator/secrets/backup-key {"Key":"age1"}
+GET /v1/operator/secrets/holders
+PUT /v1/operator/secrets/token {}
+PUT /v1/operator/secrets/export
 PUT /v1/acl/invitation {}
 GET /v1/acl/invitations
 DELETE /v1/acl/invitation/$accessor

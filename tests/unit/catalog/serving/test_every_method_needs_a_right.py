@@ -117,6 +117,9 @@ REQUESTS: dict[str, dict[str, Any]] = {
     "FetchMaintenanceOrders": {"node": "n1"},
     "ReportMaintenance": {"node": "n1"},
     "GetSecrets": {},
+    "ListSecretHolders": {},
+    "ReplaceManagementSecret": {},
+    "ExportSecrets": {},
     "BeginSecretChange": {"kind": secrets_pb2.SECRET_KIND_AUTHORITY},
     "ChangeGossipKey": {"action": "KEY_ACTION_INSTALL", "key": bytes(32)},
     "ChangeBackupKey": {"key": "age1"},
@@ -209,6 +212,8 @@ async def test_without_a_token_a_call_shows_and_changes_nothing(world: World, me
     if method == "CreateInvitation" or "Admitted" in method or "Maintenance" in method:  # these have tests of their own
         return
     if method in ("BeginSecretChange", "ChangeGossipKey", "ChangeBackupKey", "GetRecoveryMark"):  # see test_secrets.py
+        return
+    if method in ("ListSecretHolders", "ReplaceManagementSecret", "ExportSecrets"):  # see test_holders.py
         return
     with acting_for(MANAGEMENT):
         answer = await first_answer(world, method)

@@ -21,7 +21,7 @@ from rostra.gateway.http.request import Request
 
 
 class InvitationBody(Body):
-    """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour."""
+    """``PUT /v1/acl/invitation``. ``uses`` 0: any number of machines. ``ttl`` is a duration, by default one hour, or ``never``."""
 
     server: bool = False
     uses: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
@@ -55,11 +55,12 @@ class InvitationEndpoints(AclSubject):
 
     async def create(self, request: Request) -> Answer:
         wish = decode_body(request.body or b"{}", InvitationBody)
+        is_lasting = wish.ttl == "never"
         try:
-            ttl_ns = min(max(round(parse_duration(wish.ttl) * 1e9), 1), 2**62) if wish.ttl else 0
+            ttl_ns = min(max(round(parse_duration(wish.ttl) * 1e9), 1), 2**62) if wish.ttl and not is_lasting else 0
         except ValueError:
             raise BadRequest("TTL: expected a duration such as 30m", field="TTL") from None
-        token, text = await self._asked(request).invite(Invitation(wish.server, wish.uses), ttl_ns)
+        token, text = await self._asked(request).invite(Invitation(wish.server, wish.uses), ttl_ns, never_expires=is_lasting)
         return self._json(request, _record(token, text))
 
     async def list(self, request: Request) -> Answer:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Sequence
 from functools import partial
 
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import UNSET, Struct, UnsetType, field
+from msgspec.structs import astuple
 
 from rostra.common.access.levels import Resource
 from rostra.common.model.admission import fingerprint_of, is_before_reports
@@ -14,7 +15,7 @@ from rostra.common.model.servers import is_server
 from rostra.common.role_clients.secrets import Follower, SavingServer, SecretKind, SecretsStatus
 from rostra.errors import Conflict, Unsupported
 from rostra.gateway.api.acl.records import format_time
-from rostra.gateway.api.base.rights import ACL_WRITE, READ, WRITE, Right
+from rostra.gateway.api.base.rights import ACL_READ, ACL_WRITE, READ, WRITE, Right
 from rostra.gateway.api.base.route import Rated, Route
 from rostra.gateway.api.base.subject import Subject
 from rostra.gateway.http.answer import Answer
@@ -78,8 +79,45 @@ class SecretsRecord(Struct, rename="pascal"):
     backups: BackupsRecord | UnsetType = UNSET
 
 
+class HolderRecord(Struct, rename="pascal"):
+    """What can get a new secret. ``kind`` is server, client, invitation, token or auth method; or rights, for the anonymous token and that
+    of a node. ``index`` is that of the admission or last change. ``changes_left``: the changes of the CA that an invitation survives."""
+
+    kind: str
+    name: str
+    details: str
+    index: int
+    alive: bool
+    changes_left: int
+
+
+class HoldersRecord(Struct, rename="pascal"):
+    """``write_indexes`` are those of the last two writes that may have granted a right, and ``token_index`` that of the caller's token.
+    ``open``: a token without rights may read the gossip key."""
+
+    holders: Sequence[HolderRecord]
+    write_indexes: Sequence[int]
+    token_index: int
+    fingerprints: Sequence[str]
+    backup_key: str
+    engine: str
+    open: bool
+
+
+class ManagementSecretBody(Body):
+    """``PUT /v1/operator/secrets/token``. The secret is a random UUID."""
+
+    secret_id: str = field(default="", name="SecretID")
+
+
+class ExportRecord(Struct, rename="pascal"):
+    """``cluster_file`` is the text of cluster.json."""
+
+    cluster_file: str
+
+
 class SecretsEndpoints(Subject):
-    """The leader decides what the token of a request may do. No answer has a secret."""
+    """The leader decides what the token of a request may do. Only the export has secrets."""
 
     def routes(self) -> Sequence[Route]:
         route, path = partial(Route, rated=Rated.OPERATOR), "/v1/operator/secrets"
@@ -90,7 +128,22 @@ class SecretsEndpoints(Subject):
             route("PUT", f"{path}/authority", "Begins to change the authority.", partial(self.begin, SecretKind.AUTHORITY), ACL_WRITE),
             route("PUT", f"{path}/backup-key", "Changes the key to which backups are sealed.", self.change_backup_key, ACL_WRITE,
                   body=BackupKeyBody),
+            route("GET", f"{path}/holders", "Lists all that can get a new secret.", self.holders, ACL_READ),
+            route("PUT", f"{path}/token", "Gives the management token of the request another secret.", self.replace_token, ACL_WRITE,
+                  body=ManagementSecretBody),
+            route("PUT", f"{path}/export", "Returns a present cluster.json to a management token.", self.export, ACL_WRITE),
         ]  # fmt: skip
+
+    async def holders(self, request: Request) -> Answer:
+        found = await self._backends.secrets.holders()
+        return self._json(request, HoldersRecord([HolderRecord(*astuple(each)) for each in found.holders], *astuple(found)[1:]))
+
+    async def replace_token(self, request: Request) -> Answer:
+        await self._backends.secrets.replace_token(decode_body(request.body or b"{}", ManagementSecretBody).secret_id)
+        return self._json(request, True)
+
+    async def export(self, request: Request) -> Answer:
+        return self._json(request, ExportRecord(await self._backends.secrets.export()))
 
     async def status(self, request: Request) -> Answer:
         return await self._answer(request, self._backends.secrets.status())

@@ -1,0 +1,86 @@
+"""Finds all that can get a new secret of the cluster (docs/design/admission.md#a-stolen-server)."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Iterator, Sequence, Set
+from typing import Final
+
+from rostra.catalog.admission.invitations import changes_left
+from rostra.catalog.cluster.admitted import fits, membership_of
+from rostra.catalog.cluster.member_tracker import MemberTracker
+from rostra.catalog.store.access_tables import AccessTables, member_name
+from rostra.catalog.store.store import Store, fold
+from rostra.common.access.identities import TEMPLATES
+from rostra.common.access.levels import Level, Resource
+from rostra.common.access.rules import read_rules
+from rostra.common.model.access import ANONYMOUS_TOKEN, BindingRule, Role, Token
+from rostra.common.model.members import MemberStatus
+from rostra.common.role_clients.consensus import RaftMember
+from rostra.common.role_clients.secrets import Holder
+from rostra.common.rpc.time_slices import in_slices
+from rostra.errors import BadRequest
+
+_REVEALING: Final = {(Resource.ACL, Level.WRITE), (Resource.KEYRING, Level.READ), (Resource.KEYRING, Level.WRITE)}
+
+
+def member_holders(store: Store, tracker: MemberTracker, peers: Sequence[RaftMember]) -> Iterator[Holder]:
+    """The admitted nodes, and the members of Raft that have no server's record."""
+    servers = set()
+    for key in sorted(store.access.tokens.members):
+        record, node = store.access.member(key), store.nodes.get(key)
+        assert record is not None
+        name, known = member_name(record), membership_of(store, record)
+        member = tracker.members.get(name)
+        has_namesake = any(fold(each.node_name) == key and (node is None or fold(each.node_id) != fold(node.id)) for each in peers)
+        is_alive = member is not None and member.status is MemberStatus.ALIVE and fits(store, member) and not has_namesake
+        if known.is_server:
+            servers.add(key)
+        address = known.address if node is None else node.address
+        yield Holder("server" if known.is_server else "client", name, address, record.create_index, is_alive)
+    yield from (Holder("server", each.node_name, "in Raft, but not admitted") for each in peers if fold(each.node_name) not in servers)
+
+
+async def access_holders(access: AccessTables, caller: str) -> list[Holder]:
+    """The invitations, and the tokens and auth methods with acl:write or keyring:read, without the caller's token. One policy with such a
+    right is enough, because another one that denies it can be deleted."""
+    texts = {**TEMPLATES, **{key: each.rules for key, each in access.policies.items()}}
+    strong = await asyncio.to_thread(lambda: {key for key, text in texts.items() if _reveals(text)})
+    strong |= {key for key, role in access.roles.items() if _links_to(role, strong)}
+    secrets, now_ns, found = access.heritage, time.time_ns(), []
+    assert secrets is not None
+    async for token in in_slices(list(access.tokens)):
+        if token.accessor_id == caller or token.is_expired(now_ns):
+            continue
+        is_built_in = token.accessor_id == ANONYMOUS_TOKEN or (bool(token.node_identities) and bool(member_name(token)))
+        if token.invitation is not None and not is_built_in:
+            found.append(Holder("invitation", token.accessor_id, token.description, changes_left=changes_left(token, secrets)))
+        elif token.invitation is not None or _links_to(token, strong):
+            found.append(Holder("rights" if is_built_in else "token", token.accessor_id, token.name or token.description))
+    for key, method in access.auth_methods.items():
+        if rules := [each for each in access.binding_rules if each.auth_method.lower() == key and _binds_to(each, access, strong)]:
+            index = max(method.modify_index, *(each.modify_index for each in rules))
+            found.append(Holder("auth method", method.name, method.type, index))
+    return found
+
+
+def _reveals(rules: str) -> bool:
+    try:
+        return any((rule.resource, rule.level) in _REVEALING for rule in read_rules(rules).rules)
+    except BadRequest:  # such a policy grants nothing
+        return False
+
+
+def _links_to(holder: Token | Role, strong: Set[str]) -> bool:
+    links = (*holder.policies, *(holder.roles if isinstance(holder, Token) else ()))
+    return any(link.id.lower() in strong for link in links) or any(each.template in strong for each in holder.templated_policies)
+
+
+def _binds_to(rule: BindingRule, access: AccessTables, strong: Set[str]) -> bool:
+    """A name with a variable can be any name."""
+    if rule.bind_type not in ("role", "policy"):
+        return rule.bind_type == "templated-policy" and rule.bind_name in strong
+    name = rule.bind_name.lower()
+    record = access.roles.find(name) if rule.bind_type == "role" else access.policies.find(name)
+    return "${" in name or (record is not None and record.id.lower() in strong)

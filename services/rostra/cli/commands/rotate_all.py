@@ -1,0 +1,206 @@
+"""``rostra rotate all``: shuts out a stolen server, and changes all secrets. ``rostra.cli.rotation`` decides the steps."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import time
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+from rostra.cli import exits
+from rostra.cli.commands import rotate, rotate_backup_key
+from rostra.cli.commands.secrets_folder import SecretsFolder
+from rostra.cli.files import text_of
+from rostra.cli.flags import Namespace, Parser, add_http_flags
+from rostra.cli.http_api import NOT_FOUND, OK, Api, Refused, path_of
+from rostra.cli.output import can_ask, complain, is_agreed, print_line, print_table
+from rostra.cli.rotation import NODES, Holder, Progress, Seen, Step, key_of, plan, steps, unwanted
+from rostra.common.durable import replace_file
+from rostra.errors import BadRequest, Conflict, RostraError
+
+T = TypeVar("T")
+
+STATE_FILE: Final = "rotation.json"
+PATIENCE_S: Final = 20.0
+"""For a request that fails during an election, which the removal of a leader causes."""
+
+
+def run(arguments: Sequence[str]) -> int:
+    options = _parse(arguments)
+    folder = SecretsFolder(options)
+    file, seen = folder.path / STATE_FILE, _patiently(folder.holders)
+    earlier = _read_progress(file) if folder.has_token else None
+    if earlier is None:
+        folder.require_own(seen["Fingerprints"])
+    progress = plan(seen, _names(options.stolen), _names(options.keep) if options.keep else None, earlier)
+    if progress is not earlier and (folder.path / "backup.key").exists():
+        progress.backup_key = ""
+    _require_honest_server(folder.api, progress)
+    if not progress.is_done:
+        _confirm(options, progress, seen)
+    with folder.locked():
+        try:
+            _rotate(folder, progress, seen, file)
+            folder.export()
+            is_saved = rotate.wait_for_backup(folder.api)
+        except (KeyboardInterrupt, RostraError):
+            complain("Not finished. Repeat the command to continue.")
+            raise
+        file.unlink()
+    print_line(f"Done. Load the new token: . {shlex.quote(str((folder.path / 'admin.env').absolute()))}")
+    _print_what_is_left(progress)
+    servers = folder.api.get(rotate.PATH, "reading the state of the secrets", dict).get("Backups", {}).get("Servers", ())
+    return exits.OK if is_saved or not any(each["Saves"] for each in servers) else exits.FAILED
+
+
+def _parse(arguments: Sequence[str]) -> Namespace:
+    parser = Parser(
+        "rotate all",
+        """
+        Shuts out a stolen server, or whoever has cluster.json or a backup. It revokes all invitations, deletes all other tokens with
+        acl:write or keyring:read, and removes the nodes that you do not keep. Then it changes the backup key, the management token, the
+        CA and the gossip key, writes the new files into the folder DIR, and waits for a backup.
+
+        Run it at the agent of a server that you keep. It shows its plan and asks first. If it is interrupted, run it again.
+        It uses the token in DIR/admin.env, or a management token that you give.
+        """,
+        arguments="DIR",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.values("stolen", "A node to remove. Several have commas between them.", metavar="name")
+    parser.values("keep", "All your servers and clients, also those that are off, or @FILE. Every other node is removed.", metavar="names")
+    parser.values("keep-auth-method", "With -yes, an auth method of yours whose logins can read secrets.", metavar="name")
+    parser.switch("etcd-login-revoked", "Confirm that the servers have a new login for etcd, and that the old one is revoked.")
+    parser.switch("yes", "Do not ask. It needs -keep.")
+    options = parser.parse(arguments)
+    if options.yes and not options.keep:
+        raise BadRequest("-yes needs -keep with all your nodes: the thief may have joined under another name", field="keep")
+    return options
+
+
+def _names(values: Sequence[str]) -> set[str]:
+    return {name.lower() for each in values for name in text_of(each, "names").replace(",", " ").split()}
+
+
+def _read_progress(file: Path) -> Progress | None:
+    try:
+        return Progress(**json.loads(file.read_bytes()))
+    except FileNotFoundError:
+        return None
+    except (ValueError, TypeError):
+        raise BadRequest(f"{file} is damaged: delete it, and repeat the command") from None
+
+
+def _require_honest_server(api: Api, progress: Progress) -> None:
+    name = api.get("/v1/agent/self", "reading the name of the agent", dict)["Config"]["NodeName"]
+    if not progress.is_done and f"server {name.lower()}" not in progress.kept:
+        raise BadRequest(f"Run this at a server that you keep: the agent of {name} might pass the new token to the stolen machine")
+
+
+def _confirm(options: Namespace, progress: Progress, seen: Seen) -> None:
+    going = unwanted(progress, seen)
+    staying = [each for each in seen["Holders"] if progress.kept.get(key_of(each)) == each["Index"]]
+    groups = (("keep", staying), ("remove", going))
+    rows = [(action, each["Kind"], each["Name"], each["Details"]) for action, holders in groups for each in holders]
+    print_table([("Action", "Kind", "Name", "Details"), *rows])
+    for name in sorted(_names(options.stolen) - {each["Name"].lower() for each in going}):
+        complain(f"Warning: no member has the name {name}. Check that it was removed before.")
+    if not seen["BackupKey"] and progress.backup_key is None:
+        complain("Warning: backups are not sealed. First revoke the thief's access to their place, or they reveal the new secrets.")
+    if seen["Engine"] and not options.etcd_login_revoked:
+        raise Conflict("Nothing was changed. Revoke the login for etcd, give the servers a new one, and then add -etcd-login-revoked")
+    if options.yes:
+        named = _names(options.keep_auth_method)
+        if method := next((each["Name"] for each in staying if each["Kind"] not in NODES and each["Name"].lower() not in named), None):
+            raise Conflict(f"Nothing was changed. Logins by {method} can read secrets: delete it, or add -keep-auth-method {method}")
+    elif not can_ask():
+        raise BadRequest("Nothing was changed. Without a terminal, name all your nodes with -keep, and add -yes")
+    elif not is_agreed('Is everything that is marked "keep" yours?'):
+        raise Conflict("Nothing was changed. Name each node that is not yours with -stolen")
+
+
+def _rotate(folder: SecretsFolder, progress: Progress, seen: Seen, file: Path) -> None:
+    remaining = steps(progress, seen)
+    step = next(remaining, None)
+    while True:
+        replace_file(file, json.dumps(asdict(progress)).encode())
+        if step is None:
+            return
+        print_line(step.value)
+        _take(step, folder, progress, seen)
+        seen = _patiently(folder.holders)
+        try:
+            step = remaining.send(seen)
+        except StopIteration:
+            step = None
+
+
+def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> None:
+    api = folder.api
+    match step:
+        case Step.REMOVE:
+            for holder in unwanted(progress, seen):
+                _patiently(partial(_remove, api, holder))
+                print_line(f"Removed: {holder['Kind']} {holder['Name']}")
+        case Step.BACKUP_KEY:
+            try:
+                progress.backup_key = rotate_backup_key.change(api, folder.path / "backup.key")
+            except Conflict as error:
+                complain(f"Warning: the backup key stays. {error}")
+                progress.backup_key = None
+        case Step.TOKEN:
+            folder.replace_token()
+        case Step.AUTHORITY:
+            rotate.finish(api, "authority")  # the thief may know the key of a change under way
+            rotate.change(api, "authority")
+        case Step.GOSSIP_KEY:
+            rotate.change(api, "gossip-key")
+            for name in progress.removed:
+                with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
+                    api.put(path_of("agent", "force-leave", name), "marking the member as left")
+    if step is Step.REMOVE:
+        progress.removed += [each["Name"] for each in unwanted(progress, seen) if each["Kind"] in NODES]
+
+
+def _remove(api: Api, holder: Holder) -> None:
+    kind, name = holder["Kind"], holder["Name"]
+    doing = f"removing the {kind} {name}"
+    if kind != "rights":
+        what = "node" if kind in NODES else "auth-method" if kind == "auth method" else "token"
+        api.ask("DELETE", path_of("acl", what, name), doing, accepted=(OK, NOT_FOUND))
+        return
+    token = api.get(path_of("acl", "token", name), doing, dict)
+    plain = {field: token[field] for field in ("AccessorID", "Description", "Local", "NodeIdentities") if field in token}
+    api.put(path_of("acl", "token", name), doing, body={**plain, "TemplatedPolicies": [{"TemplateName": "builtin/dns"}] * token["Local"]})
+
+
+def _patiently(request: Callable[[], T]) -> T:
+    """Repeats a request while the servers elect a leader. A new leader refuses a removal until it has heard the other voters."""
+    until = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            return request()
+        except Refused as error:
+            if not (error.code in (429, 500, 503, 504) or "no quorum" in error.reason) or time.monotonic() > until:
+                raise
+        time.sleep(rotate.LOOK_S)
+
+
+def _print_what_is_left(progress: Progress) -> None:
+    key = "Store backup.key away from the servers, with its former keys. " if progress.backup_key else ""
+    print_line(
+        f"""\
+Left for you:
+  - Replace the copies of cluster.json, invite, authority.pem and admin.env. {key}
+  - Replace all other tokens (rostra acl token list), and the secrets in keys and auth methods: the thief has them.
+  - Create the deleted tokens again, for the people and programs that need them.
+  - The thief can write a node with that node's token. To replace it, remove the node and admit it again.
+  - Replace the login for S3, if the servers have one.
+  - Start a new server with the new cluster.json, in place of each removed one.""".replace(" \n", "\n")
+    )

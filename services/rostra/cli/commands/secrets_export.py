@@ -1,0 +1,32 @@
+"""``rostra secrets export``: the files of ``rostra init``, with the present secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rostra.cli.commands.init import server_addresses
+from rostra.cli.commands.secrets_folder import SecretsFolder
+from rostra.cli.flags import Parser, add_http_flags
+from rostra.cli.output import print_line
+
+
+def run(arguments: Sequence[str]) -> None:
+    parser = Parser(
+        "secrets export",
+        """
+        Writes cluster.json, invite, authority.pem and admin.env into the folder DIR, with the present secrets. An invitation of these
+        files that was revoked is replaced by a new one that never expires. backup.key, and the files of another cluster, stay.
+
+        It uses the token in DIR/admin.env. If the cluster does not know that one, give a management token, which the files then have.
+        """,
+        arguments="DIR",
+        arguments_max=1,
+    )
+    add_http_flags(parser)
+    parser.values("servers", "As for rostra init. By default those in DIR/cluster.json, or the present addresses.", metavar="names")
+    options = parser.parse(arguments)
+    servers, folder = server_addresses(options.servers), SecretsFolder(options)
+    folder.require_own(folder.holders()["Fingerprints"])
+    with folder.locked():
+        folder.export(servers)
+    print_line("Replace the copies of cluster.json on the servers, and of invite on the clients. Running agents need no restart.")

@@ -1,0 +1,113 @@
+"""The folder that ``rostra init`` has written, for the commands that bring it up to date."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import uuid
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from rostra.cli.commands.rotate import PATH
+from rostra.cli.commands.rotate_token import TO_CREATE, TOKEN, TokenFile, alone, token_of, with_token
+from rostra.cli.flags import Namespace
+from rostra.cli.http_api import Api
+from rostra.cli.output import print_line
+from rostra.common.admission.cluster_file import ClusterFile, read_cluster_file
+from rostra.common.admission.invitation import read_invitation
+from rostra.common.durable import make_folder, replace_file
+from rostra.common.model.admission import fingerprint_of
+from rostra.common.text_files import decode
+from rostra.errors import BadRequest, Conflict
+
+
+class SecretsFolder:
+    """``api`` has the token of ``admin.env`` if the cluster knows it, and otherwise that of the flags or variables."""
+
+    def __init__(self, options: Namespace) -> None:
+        if not options.arguments or not options.arguments[0]:
+            raise BadRequest("Give the folder for the secrets, usually that of rostra init", field="DIR")
+        self.path = Path(options.arguments[0])
+        self._options = options
+        self._tokens = TokenFile(self.path / "admin.env")
+        stored = (with_token(options, self._tokens.value(each)) for each in (TO_CREATE, TOKEN))
+        own = next((each for each in stored if token_of(each)), None)
+        self.has_token = own is not None
+        """Whether the cluster knows the token in the folder."""
+        self.api = own or Api(options)
+
+    def holders(self) -> dict[str, Any]:
+        found: dict[str, Any] = self.api.get(f"{PATH}/holders", "reading who has the secrets", dict)
+        return found
+
+    def require_own(self, fingerprints: Collection[str]) -> None:
+        """Raises ``Conflict`` if a file may be the only copy of another cluster's secrets. ``fingerprints`` are those of the CAs."""
+        foreign, is_known = [], self.has_token
+        for name in ("cluster.json", "invite", "authority.pem"):
+            if (file := self.path / name).exists():
+                if _fingerprint_in(file) in fingerprints:
+                    is_known = True
+                else:
+                    foreign.append(name)
+        if foreign and self._has_valid_invitation():
+            return
+        if foreign or (self._tokens.value(TOKEN) and not is_known):
+            file = self.path / (foreign[0] if foreign else "admin.env")
+            raise Conflict(f"{file} is of another cluster, damaged or too old, and stays: check the address, or choose an empty folder")
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        make_folder(self.path)
+        with alone(self._tokens.path.resolve()):
+            yield
+
+    def replace_token(self) -> None:
+        """The file has both secrets while it is unknown which one works."""
+        old, new = self._secret(), str(uuid.uuid4())
+        self._tokens.write(old, TO_CREATE + new)
+        self.api.put(f"{PATH}/token", "changing the management token", body={"SecretID": new})
+        self._tokens.write(new, "")
+        self.api = with_token(self._options, new)
+
+    def export(self, servers: Sequence[str] = ()) -> None:
+        """Without ``servers``, the names in the present ``cluster.json`` stay."""
+        answer = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
+        cluster, old = read_cluster_file(json.loads(answer.body)["ClusterFile"].encode()), self._cluster_file()
+        cluster = replace(cluster, servers=tuple(servers) or (old or cluster).servers)
+        self._tokens.write(cluster.tokens.management, "")
+        invite = f"{cluster.invite(for_servers=False).text}\n"
+        for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.heritage.authority)):
+            replace_file((self.path / name).resolve(), text.encode())
+        print_line(f"Wrote cluster.json, invite, authority.pem and admin.env to {self.path}")
+
+    def _secret(self) -> str:
+        token = token_of(self.api)
+        if token is None:
+            raise BadRequest("Give a management token that this cluster knows: -token or CONSUL_HTTP_TOKEN", field="token")
+        return str(token["SecretID"])
+
+    def _cluster_file(self) -> ClusterFile | None:
+        file = self.path / "cluster.json"
+        return read_cluster_file(file.read_bytes()) if file.exists() else None
+
+    def _has_valid_invitation(self) -> bool:
+        """It identifies a file whose CA the cluster has forgotten."""
+        try:
+            old = self._cluster_file()
+        except BadRequest:
+            return False
+        return old is not None and token_of(with_token(self._options, old.tokens.server_invitation)) is not None
+
+
+def _fingerprint_in(file: Path) -> str:
+    """Empty if the file is damaged."""
+    try:
+        data = file.read_bytes()
+        if file.name == "invite":
+            return read_invitation(decode(data)).fingerprint.hex()
+        return fingerprint_of(read_cluster_file(data).heritage.authority if file.name == "cluster.json" else decode(data)).hex()
+    except (BadRequest, ValueError, IndexError):
+        return ""
