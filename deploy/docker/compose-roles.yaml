@@ -32,15 +32,35 @@ services:
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
-    network_mode: none
+    environment: {CONSUL_HTTP_ADDR: "gateway:8500"} # for rostra secrets export
     healthcheck: {disable: true}
     entrypoint: [sh, -ec]
     command:
       - |
         cd /secrets
         [ -e admin/cluster.json ] || rostra init admin > /dev/null
-        cp -u admin/cluster.json servers
+        cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
     volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers"]
+  # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume node, and exits.
+  restore:
+    <<: *confined
+    profiles: [restore]
+    healthcheck: {disable: true}
+    volumes: ["node:/var/lib/rostra", "admin-secrets:/secrets/admin:ro"]
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        [ ! -e /var/lib/rostra/consensus ] || { echo "The volume node has a cluster already." >&2; exit 1; }
+        rostra agent -init-from="$${1:?name the backup}" -backup-key-file=/secrets/admin/backup.key \
+          -node=node-1 -data-dir=/var/lib/rostra -bind=0.0.0.0 &
+        until (. /var/lib/rostra/admin.env; rostra catalog nodes) > /dev/null 2>&1; do
+          kill -0 $$! 2> /dev/null
+          sleep 2
+        done
+        kill $$!
+        wait $$!
+      - restore
   # Owns that network, and does nothing else. A role that owned it would get a new one at each restart, without the other two.
   network:
     <<: *confined

@@ -29,22 +29,45 @@ x-server: &server
     - -metrics-addr=0.0.0.0:9107
 
 services:
-  # Writes the secrets once, and gives servers and clients only their own file.
+  # Writes the secrets once, and gives servers and clients only their own file, also after an export.
   init:
     <<: *confined
     build:
       context: ../..
       dockerfile: deploy/docker/Dockerfile
-    network_mode: none
+    networks: [rostra]
+    environment: {CONSUL_HTTP_ADDR: "client:8500"} # for rostra secrets export
     healthcheck: {disable: true}
     entrypoint: [sh, -ec]
     command:
       - |
         cd /secrets
         [ -e admin/cluster.json ] || rostra init -servers server-1,server-2,server-3 admin > /dev/null
-        cp -u admin/cluster.json servers
-        cp -u admin/invite clients
+        cmp -s admin/cluster.json servers/cluster.json || cp admin/cluster.json servers
+        cmp -s admin/invite clients/invite || cp admin/invite clients
     volumes: ["admin-secrets:/secrets/admin", "server-secrets:/secrets/servers", "client-secrets:/secrets/clients"]
+  # After the loss of all servers: docker compose run --rm restore PLACE. It restores the backup into the empty volume server-1, and exits.
+  restore:
+    <<: *confined
+    profiles: [restore]
+    networks: [rostra]
+    healthcheck: {disable: true}
+    volumes: ["server-1:/var/lib/rostra", "admin-secrets:/secrets/admin:ro"]
+    entrypoint:
+      - sh
+      - -ec
+      - |
+        [ ! -e /var/lib/rostra/consensus ] || { echo "The volume server-1 has a cluster already." >&2; exit 1; }
+        rostra agent -init-from="$${1:?name the backup}" -backup-key-file=/secrets/admin/backup.key \
+          -node=server-1 -data-dir=/var/lib/rostra -bind=0.0.0.0 \
+          -retry-join=server-2 -retry-join=server-3 &
+        until (. /var/lib/rostra/admin.env; rostra catalog nodes) > /dev/null 2>&1; do
+          kill -0 $$! 2> /dev/null
+          sleep 2
+        done
+        kill $$!
+        wait $$!
+      - restore
   # The host name is the node's name. A node needs its data folder to keep that name at a new address.
   server-1:
     <<: *server

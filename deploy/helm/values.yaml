@@ -7,7 +7,7 @@ image:
   pullSecrets: []  # names of Secrets
 
 # What protects the cluster, and what servers.secret and clients.secret contain.
-#   init  TLS, a gossip key and access control, from "rostra init": cluster.json for servers, invite for clients.
+#   init  TLS, a gossip key and access control, from "rostra init" or "rostra secrets export": cluster.json for servers, invite for clients.
 #   own   The same from files of your own: ca.pem, cert.pem, key.pem, and secrets.hcl with the gossip key and the tokens.
 #   none  Nothing: anyone who reaches an agent has full control. The Secrets are optional, and hold configuration files.
 security: init
@@ -70,6 +70,9 @@ clients:
 backups:
   to: ""  # s3://BUCKET/PREFIX, or a folder of servers.extraVolumeMounts. By default, with security: init, each server's own volume
   secret: ""  # a Secret with variables for S3: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_REGION, AWS_ENDPOINT_URL
+  # After the loss of all servers: the backup, folder or s3://BUCKET/PREFIX from which one server begins the cluster again. It needs
+  # servers.replicas=1, and backup.key in the Secret rostra-restore. When that server is ready, empty this value and add the others.
+  restoreFrom: ""
 
 dns:
   clusterIP: ""  # a fixed address for the Service rostra-dns

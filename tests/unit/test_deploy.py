@@ -81,6 +81,12 @@ def test_the_file_for_secure_servers_is_one_that_rostra_takes(tmp_path: Path) ->
     assert (settings.server.enabled, settings.server.voters_expected, settings.acl.enabled) == (True, 3, True)
 
 
+def test_the_file_for_a_restore_begins_a_cluster_alone_unless_a_server_runs(tmp_path: Path) -> None:
+    settings = load([f"-config-file={DEPLOY}/systemd/restore-server.hcl", f"-data-dir={tmp_path}", "-bind=10.0.0.1"], {}).settings
+    assert (settings.server.enabled, settings.server.voters_expected, settings.admission.init) == (True, 1, True)
+    assert len(settings.join.retry_join) == 3
+
+
 def test_no_unit_waits_without_end_or_gives_up() -> None:
     for name in ("rostra.service", "rostra@.service"):
         unit = DEPLOY / "systemd" / name
@@ -119,6 +125,7 @@ def test_compose_files_build_once_and_are_closed(file: Path) -> None:
     services = dict(documents(file)[0]["services"])
     assert [name for name, service in services.items() if "build" in service] == ["init"]
     del services["init"]
+    assert services.pop("restore")["profiles"], "it runs only when it is named"
     assert {service["restart"] for service in services.values()} == {"unless-stopped"}, "a clean exit at a restart of Docker is no failure"
     assert {service.get("network_mode", "service:network") for service in services.values()} == {"service:network"}
     assert not {"command", "volumes"} & services.pop("network", {}).keys(), "the owner of a shared network runs no role"
@@ -135,11 +142,16 @@ def test_compose_writes_the_secrets_once_and_rostra_takes_each_command_line(file
     services = dict(documents(file)[0]["services"])
     init = services.pop("init")
     services.pop("network", None)
+    del services["restore"]
     for mount in init["volumes"]:
         (tmp_path / Path(mount.partition(":")[2]).name).mkdir()
     script = f'rostra() {{ "{sys.executable}" -m rostra "$@"; }}\n' + init["command"][0].replace("/secrets", str(tmp_path))
     for _ in range(2):  # a second rostra init would fail
         subprocess.run([*init["entrypoint"], script], check=True, timeout=60)
+    handed_out = tmp_path / "servers" / "cluster.json"
+    handed_out.write_text("outdated, but written later")
+    subprocess.run([*init["entrypoint"], script], check=True, timeout=60)
+    assert handed_out.read_text() == (tmp_path / "admin" / "cluster.json").read_text()
     for name, service in services.items():
         role, *words = (word.replace("/secrets", str(tmp_path)).replace("-bind=0.0.0.0", "-bind=10.0.0.7") for word in service["command"])
         warnings = load(words, {}, role=None if role == "agent" else role).warnings

@@ -49,12 +49,14 @@ tls:
 {{- end }}
 {{- end }}
 
-{{/* The flags that name the configuration, and the Secret. Takes the root, and the flag for security: init. */}}
+{{/* The flags that name the configuration, and the Secret. Takes the root, and the flag for security: init, if any. */}}
 {{- define "rostra.configFlags" -}}
 {{- $security := (index . 0).Values.security -}}
 - -config-dir=/etc/rostra.d
 {{- if eq $security "init" }}
-- {{ index . 1 }}
+{{- with index . 1 }}
+- {{ . }}
+{{- end }}
 {{- else if eq $security "own" }}
 - -config-file=/run/secrets/rostra/secrets.hcl
 {{- else }}

@@ -25,12 +25,21 @@
 {{- if and .Values.backups.secret (not (hasPrefix "s3://" .Values.backups.to)) }}
 {{- fail "backups.secret: it is for S3. Set backups.to=s3://BUCKET/PREFIX" }}
 {{- end }}
-{{- if hasPrefix "/" .Values.backups.to }}
+{{- if and .Values.backups.restoreFrom (ne .Values.security "init") }}
+{{- fail "backups.restoreFrom: it is for security: init. Otherwise start an empty cluster, and run rostra snapshot restore" }}
+{{- end }}
+{{- /* With other servers, one that has lost its volume and misses them would begin a second cluster. */}}
+{{- if and .Values.backups.restoreFrom (ne (int $servers.replicas) 1) }}
+{{- fail "backups.restoreFrom: one server begins from a backup, so set servers.replicas=1. To add the others afterwards, set backups.restoreFrom=\"\"" }}
+{{- end }}
+{{- range $key, $place := pick .Values.backups "to" "restoreFrom" }}
+{{- if hasPrefix "/" $place }}
 {{- $isMounted := false }}
 {{- range append $servers.extraVolumeMounts (dict "mountPath" "/var/lib/rostra") }}
-{{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $.Values.backups.to))) }}
+{{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $place))) }}
 {{- end }}
 {{- if not $isMounted }}
-{{- fail "backups.to: this folder is on no volume. Add one to servers.extraVolumes and servers.extraVolumeMounts" }}
+{{- fail (printf "backups.%s: this folder is on no volume. Add one to servers.extraVolumes and servers.extraVolumeMounts" $key) }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -29,7 +29,19 @@ etcd:
   {{- end }}
 leave_on_terminate: true  # a pod of a Deployment does not come back under its name
 {{- end }}
-bootstrap_expect: {{ $servers.replicas }}
+{{- end }}
+
+{{/* What only a server with an empty volume needs. It is not in the checksum, so a change of it restarts no pod. */}}
+{{- define "rostra.firstStart" -}}
+{{- if .Values.backups.restoreFrom }}
+init_from: {{ quote .Values.backups.restoreFrom }}
+backup_key_file: /run/secrets/restore/backup.key
+{{- else }}
+bootstrap_expect: {{ .Values.servers.replicas }}
+{{- if eq .Values.security "init" }}
+init_from: /run/secrets/rostra/cluster.json
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- $servers := .Values.servers }}
@@ -42,7 +54,9 @@ metadata:
   name: rostra-server
   namespace: {{ .Release.Namespace }}
   labels: {{- $labels | nindent 4 }}
-data: {{- $files | nindent 2 }}
+data:
+  0-first-start.json: {{ include "rostra.firstStart" . | fromYaml | toJson | quote }}
+  {{- $files | nindent 2 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -114,12 +128,13 @@ spec:
             - -node=$(POD_NAME)
             - -advertise=$(POD_IP)
             - -metrics-addr=0.0.0.0:{{ add $ports.metrics $number }}
-            {{- include "rostra.configFlags" (list $ "-init-from=/run/secrets/rostra/cluster.json") | nindent 12 }}
+            {{- include "rostra.configFlags" (list $ "") | nindent 12 }}
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: CONSUL_HTTP_ADDR, value: "127.0.0.1:{{ $ports.http }}"}  # for commands in kubectl exec
-          {{- if and $.Values.backups.secret (has $role (list "agent" "catalog")) }}
+          {{- if and $.Values.backups.secret (has $role (list "agent" "gossip" "catalog")) }}
+          # The catalog saves backups, and gossip reads the one of backups.restoreFrom.
           envFrom:
             - secretRef: {name: {{ quote $.Values.backups.secret }}}
           {{- end }}
@@ -148,6 +163,9 @@ spec:
             {{- end }}
           resources: {{- ternary $servers.resources $servers.roleResources (has $role (list "agent" "catalog")) | toYaml | nindent 12 }}
           {{- include "rostra.container" (list $ $servers $metrics) | nindent 10 }}
+            {{- if and (eq $.Values.security "init") (has $role (list "agent" "gossip")) }}
+            - {name: restore, mountPath: /run/secrets/restore, readOnly: true}
+            {{- end }}
         {{- end }}
       volumes:
         {{- if $servers.etcd.endpoints }}
@@ -157,5 +175,10 @@ spec:
         {{- with $servers.etcd.secret }}
         - name: etcd
           secret: {secretName: {{ quote . }}, defaultMode: 0440}
+        {{- end }}
+        {{- if eq .Values.security "init" }}
+        # This Secret exists only during a restore. The volume is always there, so that the end of a restore restarts no pod.
+        - name: restore
+          secret: {secretName: rostra-restore, optional: true, defaultMode: 0440}
         {{- end }}
         {{- include "rostra.volumes" (list . $servers "server" "cluster.json") | nindent 8 }}

@@ -93,6 +93,8 @@ def started(objects: Objects, pod: Any, container: Any, secrets: Mapping[str, Ma
                 content = objects[f"ConfigMap/{source}"]["data"]
             case {"secret": {"secretName": source, "items": items}}:
                 content = {item["path"]: secrets[source][item["key"]] for item in items}
+            case {"secret": {"secretName": source, "optional": True}}:
+                content = secrets.get(source, {})
             case {"secret": {"secretName": source}}:
                 content = secrets[source]
             case _:

@@ -57,6 +57,7 @@ VARIANTS = {
     "etcd": ("--set=servers.etcd.endpoints={etcd-0.etcd:2379},servers.etcd.secret=etcd,servers.roles=true",),
     "etcd with a user": ("--set=servers.etcd.endpoints={https://etcd-0.etcd},servers.etcd.secret=etcd,servers.etcd.user=rostra",),
     "own files": ("--set=security=own,servers.etcd.endpoints={etcd-0.etcd:2379},servers.replicas=2",),
+    "restore": ("--set=servers.replicas=1,servers.roles=true,backups.restoreFrom=s3://example/rostra",),
     "open": (OPEN,),
     "everything": (f"--set-json={json.dumps(EVERYTHING)}",),
 }
@@ -125,6 +126,10 @@ def test_the_api_server_takes_each_object_and_only_pods_in_the_machines_network_
         ("clients.registerPods=true,clients.enabled=false", "clients.registerPods: "),
         ("networkPolicy.enabled=true", "networkPolicy.agents: "),
         ("networkPolicy.enabled=true,servers.hostNetwork=true", "networkPolicy.enabled: "),
+        ("backups.restoreFrom=s3://example", "backups.restoreFrom: one server"),
+        ("backups.restoreFrom=s3://example,servers.replicas=1,security=own", "backups.restoreFrom: it is for"),
+        ("backups.restoreFrom=/backups,servers.replicas=1", "backups.restoreFrom: this folder"),
+        ("backups.restoreFrom=backups,servers.replicas=1", "/backups/restoreFrom"),
         ("backups.secret=s3", "backups.secret: "),
         ("backups.to=/var/lib/rostra-backups", "backups.to: "),
     ],
@@ -208,6 +213,25 @@ def test_extra_configuration_overrides_and_the_servers_own_comes_last(secrets: S
 def test_a_changed_configuration_rolls_only_the_pods_that_read_it() -> None:
     before, after = rendered(), rendered("--set=servers.extraConfig.log_level=debug")
     assert [name for name in before if before[name] != after[name]] == ["ConfigMap/rostra-server", "StatefulSet/rostra-server"]
+
+
+@pytest.mark.parametrize("variant", ["default", "roles", "etcd"])
+def test_the_step_from_a_restore_to_three_servers_restarts_no_pod(variant: str) -> None:
+    before, after = rendered(*VARIANTS[variant], "--set=servers.replicas=1,backups.restoreFrom=s3://example/rostra"), objects_of(variant)
+    workloads = [name for name in after if "template" in after[name].get("spec", {})]
+    assert [before[name]["spec"]["template"] for name in workloads] == [after[name]["spec"]["template"] for name in workloads]
+    assert before["ConfigMap/rostra-server"] != after["ConfigMap/rostra-server"]
+
+
+def test_the_container_that_reads_a_backup_has_its_key_and_the_login_for_s3() -> None:
+    containers = pods_in(objects_of("roles"))["server"]["containers"]
+    (reader,) = [each for each in containers if any(mount["name"] == "restore" for mount in each["volumeMounts"])]
+    assert (reader["name"], reader["envFrom"]) == ("gossip", [{"secretRef": {"name": "s3"}}])
+
+
+def test_values_without_restore_from_give_the_same_objects() -> None:
+    """After ``helm upgrade --reuse-values`` from version 0.4, the defaults of this chart are missing."""
+    assert rendered("--set=backups.restoreFrom=null") == rendered()
 
 
 @variants

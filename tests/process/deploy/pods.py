@@ -28,6 +28,8 @@ mount -t tmpfs -o mode=0755 tmpfs /var/lib
 mkdir /var/lib/rostra /var/lib/files
 mount --bind -o ro "$POD_FILES" /var/lib/files
 mount --bind "$POD_VOLUME" /var/lib/rostra
+mkdir /var/lib/backups
+mount --bind "$POD_BACKUPS" /var/lib/backups
 mkdir /var/lib/outer
 mount --rbind /tmp /var/lib/outer
 mount -t tmpfs -o mode=1777 tmpfs /tmp
@@ -42,6 +44,8 @@ exec "$@"
 """The new /tmp would hide a copy of the repository, and the program in it, that somebody has there."""
 FILES: Final = "/var/lib/files"
 """ConfigMaps and Secrets are below this folder: their own mount paths would have to be made on the machine."""
+BACKUPS: Final = "/var/lib/backups"
+"""A volume that all pods share: the folder ``backups`` beside theirs."""
 ROOT: Final = Path(__file__).parents[3]
 
 
@@ -81,9 +85,11 @@ def user_of(pod: Mapping[str, Any]) -> int:
 def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: Network, address: str, hosts: Path) -> list[Running]:
     """Starts the pod's containers. ``folder`` keeps its volume."""
     volume, user = folder / "volume", user_of(pod)
-    volume.mkdir(parents=True)
-    os.chown(volume, user + 1, user)
-    volume.chmod(0o2775)
+    backups = folder.with_name("backups")
+    for each in (volume, backups):
+        each.mkdir(parents=True, exist_ok=True)
+        os.chown(each, user + 1, user)
+        each.chmod(0o2775)
     places = {"0.0.0.0": address, " 127.0.0.1": "", "127.0.0.1": address, "/etc/": f"{FILES}/etc/", "/run/": f"{FILES}/run/"}
     running = []
     for container in pod["containers"]:
@@ -103,6 +109,7 @@ def start_pod(folder: Path, pod: Any, start: Callable[[Any], Started], network: 
         confined = [*as_user(user), "prlimit", f"--data={size}", "--", *rostra.command]
         command = [*network.prefix, "unshare", "--mount", "sh", "-c", PREPARE, "pod", *confined]
         paths = {"POD_HOSTS": str(hosts), "POD_VOLUME": str(volume), "POD_FILES": f"{own}{FILES}", "POD_SOURCE": str(ROOT)}
+        paths["POD_BACKUPS"] = str(backups)
         environment = {**rostra.environment, **started.environment, **paths, "HOME": "/", "TMPDIR": "/tmp", "ROSTRA_BIND_ADDR": address}
         running.append(Running(Program(command, environment), own, started.arguments))
     return running
