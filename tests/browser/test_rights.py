@@ -83,11 +83,12 @@ HARMLESS = re.compile(
 """These need no right. Nor do filters, which are in a search form or have ``aria-pressed``."""
 
 COUNT_REQUESTS = """
-globalThis.under_way = 0;
+globalThis.under_way = globalThis.begun = 0;
 for (const [owner, name] of [[globalThis, "fetch"], ...["json", "text", "arrayBuffer"].map((name) => [Response.prototype, name])]) {
   const real = owner[name];
   owner[name] = function (...given) {
     under_way++;
+    begun++;
     return real.apply(this, given).finally(() => under_way--);
   };
 }"""
@@ -98,9 +99,10 @@ VISIT = """async ([address, own]) => {
   // Each drawing may ask new questions. The page is complete when one asks none.
   for (let quiet = 0; quiet < 2; quiet++) {
     for (const folded of document.querySelectorAll("details")) folded.open = true;
+    const before = begun; // a request may begin and end within the pause
     $app.draw();
     await pause();
-    if (under_way || document.querySelector("main").textContent.includes("Loading …")) quiet = -1;
+    if (under_way || begun > before || document.querySelector("main").textContent.includes("Loading …")) quiet = -1;
     while (under_way) await pause();
   }
   const all = (selector) => [...document.querySelectorAll(selector)];
