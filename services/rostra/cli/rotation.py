@@ -39,6 +39,8 @@ class Progress:
 
     kept: dict[str, int]
     """The index of each node and auth method that stays, by ``key_of``. Another index shows another machine, or a change."""
+    stolen: list[str]
+    """The names that the operator has given."""
     backup_key: str | None = None
     """The new public key, which the caller sets in the step ``BACKUP_KEY``; empty until then. None: the key stays."""
     closed_index: int = 0
@@ -59,7 +61,7 @@ def key_of(holder: Holder) -> str:
 
 def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earlier: Progress | None = None) -> Progress:
     """Decides what stays. Without ``keep``, these are all nodes that are not stolen, or those of an ``earlier`` run. That run continues
-    unless it has kept something else."""
+    unless it has kept something else, or a further name is stolen: that node may know its secrets."""
     nodes = [each for each in seen["Holders"] if each["Kind"] in NODES and each["Index"]]
     names = {each["Name"].lower() for each in nodes}
     if seen["Open"]:
@@ -73,9 +75,13 @@ def plan(seen: Seen, stolen: Collection[str], keep: Collection[str] | None, earl
         nodes = [each for each in nodes if earlier.kept.get(key_of(each)) == each["Index"]]
     staying = [each for each in nodes if each["Name"].lower() in (names - set(stolen) if keep is None else keep)]
     kept = {key_of(each): each["Index"] for each in (*staying, *(each for each in seen["Holders"] if each["Kind"] == "auth method"))}
-    if earlier is not None and (len(staying) == len(names) if earlier.is_done else kept == earlier.kept):
+    if (
+        earlier is not None
+        and set(stolen) <= set(earlier.stolen)
+        and (len(staying) == len(names) if earlier.is_done else kept == earlier.kept)
+    ):
         return earlier
-    progress = Progress(kept, "" if seen["BackupKey"] else None)
+    progress = Progress(kept, sorted(stolen), "" if seen["BackupKey"] else None)
     _require_servers(progress, seen)
     return progress
 

@@ -56,6 +56,13 @@ def test_an_interrupted_run_continues(stop_after):
     assert [each["Name"] for each in seen["Holders"]] == ["a", "web"]
 
 
+def test_a_further_stolen_name_begins_anew_although_that_node_is_removed_already():
+    seen = cluster()
+    progress = plan(seen, {"thief"}, None)
+    run(seen, progress)
+    assert run(seen, plan(seen, {"thief", "gone"}, None, progress)) == ALL[1:]
+
+
 def test_a_token_that_came_and_went_beside_the_change_of_the_token_repeats_that_change():
     seen = cluster()
     assert run(seen, plan(seen, {"thief"}, None), lambda taken: len(taken) == 3 and grant(seen)) == [*ALL[:3], *ALL[2:]]

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from rostra.cli import exits
+from rostra.cli.access_objects import ANONYMOUS
 from rostra.cli.commands import rotate, rotate_backup_key
 from rostra.cli.commands.secrets_folder import SecretsFolder
 from rostra.cli.files import text_of
@@ -38,7 +39,9 @@ def run(arguments: Sequence[str]) -> int:
     if earlier is None:
         folder.require_own(seen["Fingerprints"])
     progress = plan(seen, _names(options.stolen), _names(options.keep) if options.keep else None, earlier)
-    if progress is not earlier and (folder.path / "backup.key").exists():
+    if progress is earlier:
+        print_line(f"Continuing an interrupted run. If a secret has leaked since, delete {file}, and run the command again.")
+    elif (folder.path / "backup.key").exists():
         progress.backup_key = ""
     _require_honest_server(folder.api, progress)
     if not progress.is_done:
@@ -148,6 +151,8 @@ def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> 
             for holder in unwanted(progress, seen):
                 _patiently(partial(_remove, api, holder))
                 print_line(f"Removed: {holder['Kind']} {holder['Name']}")
+                if holder["Kind"] in NODES:
+                    progress.removed.append(holder["Name"])
         case Step.BACKUP_KEY:
             try:
                 progress.backup_key = rotate_backup_key.change(api, folder.path / "backup.key")
@@ -164,11 +169,10 @@ def _take(step: Step, folder: SecretsFolder, progress: Progress, seen: Seen) -> 
             for name in progress.removed:
                 with suppress(RostraError):  # a running node has refuted the server's force-leave, and cannot refute this one
                     api.put(path_of("agent", "force-leave", name), "marking the member as left")
-    if step is Step.REMOVE:
-        progress.removed += [each["Name"] for each in unwanted(progress, seen) if each["Kind"] in NODES]
 
 
 def _remove(api: Api, holder: Holder) -> None:
+    """A token that cannot be deleted gets the rights that it had at first."""
     kind, name = holder["Kind"], holder["Name"]
     doing = f"removing the {kind} {name}"
     if kind != "rights":
@@ -177,7 +181,8 @@ def _remove(api: Api, holder: Holder) -> None:
         return
     token = api.get(path_of("acl", "token", name), doing, dict)
     plain = {field: token[field] for field in ("AccessorID", "Description", "Local", "NodeIdentities") if field in token}
-    api.put(path_of("acl", "token", name), doing, body={**plain, "TemplatedPolicies": [{"TemplateName": "builtin/dns"}] * token["Local"]})
+    templates = [] if name == ANONYMOUS else [{"TemplateName": "builtin/dns"}]
+    api.put(path_of("acl", "token", name), doing, body={**plain, "TemplatedPolicies": templates})
 
 
 def _patiently(request: Callable[[], T]) -> T:

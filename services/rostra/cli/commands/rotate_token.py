@@ -151,7 +151,7 @@ class TokenFile:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self._lines = path.read_text(errors="surrogateescape").splitlines() if path.exists() else []
+        self._lines = path.read_text("utf-8-sig", errors="surrogateescape").splitlines() if path.exists() else []
         if any(line.strip() for line in self._lines) and not self.value(TOKEN):
             raise BadRequest(f"-file {path}: it has no line {TOKEN}SECRET", field="file")
 

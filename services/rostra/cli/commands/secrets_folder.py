@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rostra.cli.commands.rotate import PATH
-from rostra.cli.commands.rotate_token import TO_CREATE, TOKEN, TokenFile, alone, token_of, with_token
+from rostra.cli.commands.rotate_token import TO_CREATE, TO_DELETE, TOKEN, TokenFile, alone, token_of, with_token
 from rostra.cli.flags import Namespace
 from rostra.cli.http_api import Api
 from rostra.cli.output import print_line
@@ -77,7 +77,8 @@ class SecretsFolder:
         answer = self.api.ask("PUT", f"{PATH}/export", "exporting the secrets")
         cluster, old = read_cluster_file(json.loads(answer.body)["ClusterFile"].encode()), self._cluster_file()
         cluster = replace(cluster, servers=tuple(servers) or (old or cluster).servers)
-        self._tokens.write(cluster.tokens.management, "")
+        pending = self._tokens.value(TO_DELETE)  # of an interrupted rostra rotate token
+        self._tokens.write(cluster.tokens.management, pending and TO_DELETE + pending)
         invite = f"{cluster.invite(for_servers=False).text}\n"
         for name, text in (("cluster.json", cluster.text), ("invite", invite), ("authority.pem", cluster.heritage.authority)):
             replace_file((self.path / name).resolve(), text.encode())

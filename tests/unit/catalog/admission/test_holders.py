@@ -9,7 +9,7 @@ import pytest
 from rostra.agent.admission import keys
 from rostra.catalog.admission.invitations import MAX_FORMER, changes_left, description
 from rostra.common.admission.cluster_file import read_cluster_file
-from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, Invitation, Link, TemplatedPolicy, Token
+from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, AdmitNode, Invitation, Link, Membership, TemplatedPolicy, Token
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
@@ -59,6 +59,15 @@ async def test_an_export_keeps_its_invitations_and_replaces_a_revoked_one(world:
         await world.access.delete(AccessKind.TOKEN, own.accessor_id)
         old, new = (read_cluster_file(text.encode()).tokens for text in (first, await client.export()))
     assert (old.server_invitation == new.server_invitation, old.client_invitation == new.client_invitation) == (False, True)
+
+
+async def test_the_removal_of_a_first_server_revokes_the_invitation_of_cluster_json(world: World) -> None:
+    with acting_for((await manager(world)).secret_id):
+        file = read_cluster_file((await SecretsClient(world.channel).export()).encode())
+    await world.role.writes.write(AdmitNode(world.role.admissions._token("other", str(uuid.uuid4()), "", Membership(is_server=True))))
+    assert (await world.access.remove_node("other", revoke_invitation=True)).is_revoked
+    assert not world.role.access.is_secret(file.tokens.server_invitation)
+    assert world.role.access.is_secret(file.tokens.client_invitation)
 
 
 def test_an_invitation_is_outdated_when_the_secrets_forget_its_ca() -> None:
