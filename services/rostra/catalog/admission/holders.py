@@ -1,4 +1,4 @@
-"""Finds all that can get a new secret of the cluster (docs/design/admission.md#a-stolen-server)."""
+"""Finds all that can get a new secret of the cluster (docs/design/admission.md)."""
 
 from __future__ import annotations
 
