@@ -21,7 +21,7 @@ from .pods import BACKUPS, Network, start_pod
 
 pytestmark = pytest.mark.process
 
-START_LIMIT_S = 60.0
+START_LIMIT_S = 120.0
 CLIENT = "127.0.52.1"
 ETCD, ETCD_ADDRESS = "etcd.example", "127.0.53.1"
 VALUES = "--set-json=" + json.dumps({
@@ -116,13 +116,21 @@ def test_the_pods_form_a_closed_cluster_and_return_after_new_secrets_and_losses(
             def voters() -> set[str]:
                 return {each["Address"] for each in json.loads(pods.ask(at, "operator/raft/configuration"))["Servers"] if each["Voter"]}
 
-            eventually(lambda: voters() == {f"{each}:8300" for each in addresses}, 2 * START_LIMIT_S, f"{addresses} vote")
+            eventually(lambda: voters() == {f"{each}:8300" for each in addresses}, START_LIMIT_S, f"{addresses} vote")
 
         pods.form_a_closed_cluster(3)
+        for invitation in json.loads(pods.ask(first, "acl/invitations")):
+            pods.run(first, "invite", "revoke", invitation["ID"])
         pods.run(first, "rotate", "authority")
         pods.lose(lost)
+        pods.start("server", lost, "127.0.50.4")
+        assert pods.running[lost][0].wait(START_LIMIT_S) == 1
+        assert "revoked" in pods.running[lost][0].output
+        pods.delete(lost)
         pods.wait_for(first, "kv/motto", "^true", "-XPUT", "-dlater")
 
+        pods.run(first, "secrets", "export", str(tmp_path / "secrets"))
+        pods.replace_secrets()
         pods.start("server", lost, "127.0.50.4")
         wait_for_voters(first, first, "127.0.50.2", "127.0.50.4")
         pods.wait_for(first, "console/status", '"state":"passing","subject":"backups"')
