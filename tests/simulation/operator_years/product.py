@@ -1,0 +1,174 @@
+"""Builds an agent from the product's parts, and reads its state. No other module of this test uses private names of the product."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import ssl
+import sys
+from functools import lru_cache
+from pathlib import Path
+
+import rostra.agent.admission.renewal
+import rostra.agent.compose.admission
+import rostra.catalog.backup.schedule
+from rostra.agent.admission.entry import enter
+from rostra.agent.admission.newcomer import LateAdmission
+from rostra.agent.admission.port import AdmissionPort
+from rostra.agent.assembly import Assembly
+from rostra.agent.compose import answering, composition
+from rostra.agent.compose.catalog import build_catalog
+from rostra.agent.compose.pools import pool_configs
+from rostra.agent.config import load
+from rostra.agent.config.addresses.machine import InterfaceAddress, Machine
+from rostra.agent.control import Control
+from rostra.agent.folder import DataFolder
+from rostra.agent.node.node import Node
+from rostra.agent.node.own import OwnProcess
+from rostra.agent.tls.certificates import ProcessCertificates
+from rostra.agent.tls.contexts import show
+from rostra.agent.tokens import AgentTokens
+from rostra.agent.wiring import Wiring
+from rostra.catalog.role import CatalogRole
+from rostra.cli.http_api import Api
+from rostra.cli.http_wire import Connection
+from rostra.common.backup.reader import SnapshotReader
+from rostra.common.backup.sources import open_backup
+from rostra.common.client_tls import client_context
+from rostra.common.model.access import Token
+from rostra.common.model.identity import Identity
+from rostra.common.role_clients.gossip import GossipClient
+from rostra.v1.agent_pb2_grpc import add_AgentServiceServicer_to_server
+from rostra.v1.consensus_pb2_grpc import add_ConsensusServiceServicer_to_server
+from rostra.v1.gossip_pb2_grpc import add_GossipServiceServicer_to_server
+
+from .clock import VirtualDatetime
+from .gossip_servicer import Gossip
+from .local_servicer import Local
+from .raft_servicer import Raft
+
+NO_CHECK_TIME = 0x200000
+"""OpenSSL's flag. It has the system's clock, so the site compares the dates."""
+
+
+def install(patch, site):
+    """Leads the product's threads, sockets and dates to the site."""
+    patch.setattr(os, "fsync", lambda descriptor: None)
+    patch.setattr(asyncio, "open_connection", site.open_connection)
+    patch.setattr(Api, "_connect", lambda api, timeout_s: Connection(site.socket_to_gateway()))
+    patch.setattr("rostra.agent.tls.material.datetime", VirtualDatetime)
+    patch.setattr("rostra.common.rpc.time_slices.perf_counter", lambda: 0.0)
+    patch.setattr("rostra.common.rpc.time_slices.thread_time", lambda: 0.0)
+    patch.setattr("rostra.catalog.backup.destinations.LEFT_FREE_BYTES", (0, 0))
+    patch.setattr(rostra.catalog.backup.schedule, "_in_thread", lambda *work: site.clock.run_in_executor(None, *work))
+    patch.setattr(rostra.agent.compose.admission, "server_context", lambda *arguments, **keywords: None)
+    for name, module in tuple(sys.modules.items()):
+        if name.startswith("rostra.agent.admission.") and hasattr(module, "client_context"):
+            patch.setattr(module, "client_context", trusting)
+
+
+class Agent:
+    """The process on a machine. ``run`` follows ``rostra.agent.main``."""
+
+    def __init__(self, machine):
+        self.machine = machine
+        self.is_started = False
+        self.gossip = self.raft = self.catalog = self.answer = self._gateway = None
+
+    async def run(self):
+        machine = self.machine
+        host = Machine(machine.name, (InterfaceAddress("eth0", machine.address, 16),), "eth0")
+        await enter(load(machine.arguments, {}, machine=host))
+        parts = self._build(load(machine.arguments, {}, machine=host).settings)
+        for part in parts:
+            await part.start()
+        self.is_started = True
+        machine.site.look_soon()
+        async with asyncio.TaskGroup() as tasks:
+            for part in (*parts, self._local):
+                tasks.create_task(part.run())
+
+    def _build(self, settings):
+        folder, address = DataFolder(Path(settings.server.data_dir), ()), self.machine.address
+        identity = self.identity = Identity(self.machine.name, folder.node_id(), "dc1", address, address, settings.server.enabled)
+        wiring = Wiring(settings, ProcessCertificates(settings.tls))
+        wiring.connect_elsewhere = lambda address, datacenter: self.machine.channel_to(address.partition(":")[0])
+        control = Control(identity, GossipClient(wiring.in_process), config_json=str, reload=None, end=None, drain_s=0)
+        assembly = self._assembly = Assembly(settings, identity, wiring, control, folder, tokens=AgentTokens(settings.acl, folder.path))
+        own = OwnProcess(settings, "", control, assembly.tokens)
+        control.node = Node(own, lambda: [own.describe()], None)
+        self.handlers, self.token = wiring.handlers, assembly.tokens.for_agent
+        self.gossip = Gossip(self.machine, dict(pool_configs(settings, identity, None)[0].tags), settings.join.retry_join)
+        self.handlers.add(add_GossipServiceServicer_to_server, self.gossip)
+        self._local = Local(self)
+        self.handlers.add(add_AgentServiceServicer_to_server, self._local)
+        composition._build_renewal(assembly)
+        if identity.server:
+            (folder.path / "consensus").mkdir(exist_ok=True)
+            self.raft = Raft(self.machine, identity, settings.server.voters_expected)
+            self.handlers.add(add_ConsensusServiceServicer_to_server, self.raft)
+            if (first := settings.admission.first_tokens) is not None and first.server_invitation:
+                assembly.parts.append(LateAdmission(settings, lambda: self.raft.store.log is not None))
+            build_catalog(assembly)
+            self.catalog = next(each for each in assembly.parts if isinstance(each, CatalogRole))
+            self.answer = next(each for each in assembly.parts if isinstance(each, AdmissionPort))._answer
+        return [each for each in assembly.parts if not isinstance(each, AdmissionPort)]
+
+    def gateway(self):
+        """It is built at the first use, which spares most servers its cost."""
+        if self._gateway is None:
+            known = len(self._assembly.parts)
+            answering._build_views(self._assembly)
+            self._gateway = answering._gateway_role(self._assembly)
+            for part in self._assembly.parts[known:]:
+                self.machine.spawn(part.run())
+        return self._gateway
+
+    @property
+    def material(self):
+        """The certificate, the key and the CAs that the process has loaded."""
+        return self._assembly.wiring.certificates.internal_rpc.material
+
+    @property
+    def state(self):
+        return self.catalog.driver.state.store
+
+
+def read_backup(place, key_file):
+    """The name, the secrets and the tokens of the backup that ``-init-from PLACE`` would take."""
+    reader = SnapshotReader()
+    with open_backup(str(place), str(key_file)) as (name, parts):
+        tokens = [record for data in parts for record in reader.feed(data) if isinstance(record, Token)]
+    reader.finish()
+    return Path(name).name, reader.meta.heritage, tokens
+
+
+@lru_cache(maxsize=64)
+def trusting(**keywords):
+    """As ``client_context``. The same arguments give the same object, so that ``handshake`` can remember its result."""
+    context = client_context(**keywords)
+    context.verify_flags |= NO_CHECK_TIME
+    return context
+
+
+@lru_cache(maxsize=512)
+def handshake(context, material, name):
+    """A TLS handshake in memory with the holder of ``material``. Returns its certificate in DER, or the error."""
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = context.wrap_bio(to_client, to_server, server_hostname=name)
+    server = _showing(material).wrap_bio(to_server, to_client, server_side=True)
+    for side in (client, server, client):
+        try:
+            side.do_handshake()
+        except ssl.SSLWantReadError:
+            continue
+        except ssl.SSLError as error:
+            return error
+    return client.getpeercert(binary_form=True)
+
+
+@lru_cache(maxsize=64)
+def _showing(material):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    show(context, material)
+    return context

@@ -1,0 +1,94 @@
+"""The three rules. Each function returns what contradicts its rule, or an empty text."""
+
+from __future__ import annotations
+
+import time
+from datetime import UTC, datetime
+
+from rostra.common.admission.folder import AdmissionFolder
+from rostra.common.model.access import MANAGEMENT_POLICY, digest
+from rostra.common.model.catalog import SERF_HEALTH, HealthStatus
+from rostra.common.model.members import MemberStatus
+
+RETURNS = "an honest node does not return"
+GAINS = "a removed machine gains something"
+RECOVERS = "the recipe for a total loss does not bring this cluster back"
+COMMAND = "a command of the guides fails"
+BUG = "the product raises an unexpected error"
+
+
+class Broken(AssertionError):
+    """A ``rule`` does not hold."""
+
+    def __init__(self, rule, details):
+        super().__init__(f"{rule}: {details}")
+        self.rule = rule
+
+
+def require(rule, contradiction):
+    if contradiction:
+        raise Broken(rule, contradiction)
+
+
+def is_management(token):
+    return any(link.id == MANAGEMENT_POLICY for link in token.policies)
+
+
+def not_back(machine, leader):
+    """Rule 1: every honest node that runs and is connected returns without a visit."""
+    agent, name, state = machine.agent, machine.name, leader.state
+    if agent is None or not agent.is_started:
+        return f"{name} is not admitted"
+    secrets, record, health = state.access.heritage, state.access.member(name), state.checks.get((name, SERF_HEALTH.lower()))
+    if secrets is None or record is None or record.secret_id != agent.token:
+        return f"{name} is no member"
+    if record.membership is None or record.membership.epoch != secrets.epoch or agent.gossip.keys != secrets.gossip_keys:
+        return f"{name} lacks the present gossip keys, or has not confirmed them"
+    if agent.material.authorities.decode() != "".join(secrets.trusted) or not machine.connects_to(leader.machine):
+        return f"{name} and the leader do not trust each other by the present CA"
+    if agent.material.lifetimes[0].is_due(datetime.fromtimestamp(time.time(), UTC)):
+        return f"{name} has not renewed its certificate"
+    if getattr(agent.gossip.members.get(leader.machine.name), "status", None) is not MemberStatus.ALIVE:
+        return f"{name} does not see the leader in gossip"
+    if health is None or health.status is not HealthStatus.PASSING or state.nodes.get(name).id != agent.identity.id:
+        return f"{name} is not passing in the catalog"
+    if agent.raft is not None:
+        if agent.raft not in leader.raft.store.log.followers or not agent.raft.store.log.members[agent.raft.store.id].voter:
+            return f"{name} does not vote"
+        if AdmissionFolder(machine.data).authority_key.read_text() != secrets.authority_key or not agent.catalog.ready:
+            return f"{name} cannot serve"
+    return ""
+
+
+def gain_of(outcast, state):
+    """Rule 2: a removed machine gains nothing from all that it ever had."""
+    name, access = outcast.machine.name, state.access
+    if members := [each for each, token in outcast.identities.items() if access.tokens.find(digest(token))]:
+        return f"{name} is a member as {members[0]}"
+    if (access.heritage.next_gossip_key or access.heritage.gossip_keys[0]) in outcast.gossip_keys:
+        return f"{name} has the newest gossip key"
+    if outcast.is_stolen and access.heritage.authority_key in outcast.authority_keys:
+        return f"{name} has the key of the present CA"
+    if any(access.tokens.find(digest(each)) for each in outcast.management_tokens):
+        return f"{name} has a valid management token"
+    return ""
+
+
+def essentials(secrets, tokens):
+    """What rule 3 is about. Tokens that expire are left to rule 2."""
+    lasting = [each for each in tokens if not each.expiration_time_ns]
+    return {
+        "the CA": (secrets.authority, secrets.authority_key),
+        "the gossip keys": secrets.gossip_keys,
+        "the backup key": secrets.seal_to,
+        "the servers": {each.secret_id for each in lasting if each.membership is not None and each.membership.is_server},
+        "the clients": {each.secret_id for each in lasting if each.membership is not None and not each.membership.is_server},
+        "the management tokens": {each.secret_id for each in lasting if is_management(each)},
+        "the lasting invitations": {each.secret_id for each in lasting if each.invitation is not None},
+    }
+
+
+def not_recovered(present, recovered):
+    """Rule 3: whenever ``backups`` passes, the recipe for a total loss brings back the present members and secrets. The arguments are
+    results of ``essentials``."""
+    return ", ".join(what for what in present if present[what] != recovered[what])

@@ -1,0 +1,103 @@
+"""Draws a sequence of commands from a seed, runs it, and shrinks it if it fails. The commands alone decide a run."""
+
+from __future__ import annotations
+
+import json
+import random
+
+from .rules import Broken
+from .site import Site
+from .years import CLIENTS, IN_A_HURRY, SERVERS, Years
+
+LENGTH = 8
+SECRETS = ("gossip-key", "authority", "authority", "token", "backup-key", "all")
+
+
+def draw(seed):
+    """It follows which machines there are, so that most commands do something."""
+    rng = random.Random(seed)
+    servers = rng.choice((1, 3, 3))
+    commands, known, away = [f"begin {servers}"], [*SERVERS[:servers], "c1"], []
+    for _ in range(LENGTH):
+        present, own_servers = [each for each in known if each not in away], [each for each in known if each in SERVERS]
+        spare = own_servers if len(own_servers) > 1 and not set(away) & set(SERVERS) else []
+        clients = [each for each in known if each in CLIENTS]
+        choices = {
+            "invite": (2, ["client", "server"]),
+            "revoke": (1, [""]),
+            "export": (1, [""]),
+            "admit": (3, [each for each in (*SERVERS, *CLIENTS) if each not in known]),
+            "remove": (2, [*clients, *clients, *spare]),
+            "steal": (2, spare),
+            "rotate": (5, SECRETS),
+            "save": (2, [""]),
+            "restore": (2, ["newest", "first"] if any(each.startswith("save") for each in commands) else ["newest"]),
+            "off": (3, [each for each in present if each in CLIENTS or len(spare) == 3 or rng.random() < 0.2]),
+            "cut": (2, [each for each in present if each in CLIENTS or len(spare) == 3]),
+            "on": (2, away),
+            "wait": (1, ["40", "100"]),
+            "lose-disk": (1.5, [*clients, *(own_servers if len(own_servers) == 3 else [])]),
+            "lose-all": (2.5, ["rejoin", "removed", "anew"]),
+            "init-again": (0.3, [""]),
+        }
+        verbs = [verb for verb, (_, arguments) in choices.items() if arguments]
+        (verb,) = rng.choices(verbs, [choices[each][0] for each in verbs])
+        argument = rng.choice(choices[verb][1])
+        commands.append(" ".join(filter(None, (verb, argument, IN_A_HURRY if rng.random() < 0.4 else ""))))
+        if verb == "admit":
+            known.append(argument)
+        elif verb in ("off", "cut"):
+            away.append(argument)
+        elif verb in ("on", "lose-disk", "remove", "steal", "lose-all"):
+            concerned = own_servers if verb == "lose-all" else [argument]
+            gone = concerned if verb in ("remove", "steal") else concerned[1:] if argument == "removed" else []
+            known, away = [each for each in known if each not in gone], [each for each in away if each not in concerned]
+    return commands
+
+
+def run(commands, say=None):
+    """Raises ``Broken``."""
+    with Site(say) as site:
+        years = Years(site)
+        for command in commands:
+            years.do(command)
+        years.finish()
+
+
+def failure_of(commands):
+    try:
+        run(commands)
+    except Broken as broken:
+        return broken
+    return None
+
+
+def shrink(commands, broken):
+    """Returns a sequence that breaks the same rule, and from which nothing can be left out, with its failure."""
+    while True:
+        for simpler in _simpler(commands):
+            if (found := failure_of(simpler)) is not None and found.rule == broken.rule:
+                commands, broken = simpler, found
+                break
+        else:
+            return commands, broken
+
+
+def report(seed):
+    """Empty if the sequence of the seed keeps the rules. Otherwise the failure, with a line for ``REGRESSIONS`` in ``test_years.py``."""
+    if (broken := failure_of(draw(seed))) is None:
+        return ""
+    commands, broken = shrink(draw(seed), broken)
+    return f"seed {seed}: {broken}\n    {json.dumps(', '.join(commands))},"
+
+
+def _simpler(commands):
+    for end in range(1, len(commands) - 1):
+        yield commands[:end]
+    for place in reversed(range(1, len(commands))):
+        yield commands[:place] + commands[place + 1 :]
+    if commands[0] != "begin 1":
+        yield ["begin 1", *commands[1:]]
+    for place, command in enumerate(commands):
+        if command.endswith(IN_A_HURRY):
+            yield [*commands[:place], command.removesuffix(IN_A_HURRY).strip(), *commands[place + 1 :]]

@@ -1,0 +1,51 @@
+"""An operator's years keep the three rules. ``ROSTRA_YEARS_SEEDS=FIRST:END`` chooses other seeds for the long test."""
+
+from __future__ import annotations
+
+import os
+
+import pytest
+
+from tests.support.sizes import sized
+
+from . import sequences
+from .rules import GAINS, RETURNS, Broken
+from .sequences import draw, report, run, shrink
+from .years import Years
+
+SHORT_SEEDS = range(3)
+LONG_SEEDS = range(*map(int, os.environ.get("ROSTRA_YEARS_SEEDS", sized("3:30", full="3:500")).split(":")))
+REGRESSIONS = [
+    "begin 1, rotate authority, save, lose-all removed",
+    "begin 3, steal s3",
+    "begin 1, off s1, on s1",
+    "begin 1, off c1, rotate authority, invite client",
+    "begin 1, remove c1, wait 40, init-again",
+]
+"""Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
+
+
+@pytest.mark.parametrize("seed", [*SHORT_SEEDS, *(pytest.param(each, marks=pytest.mark.long) for each in LONG_SEEDS)])
+def test_a_drawn_sequence_keeps_the_rules(seed):
+    if failure := report(seed):
+        pytest.fail(failure, pytrace=False)
+
+
+@pytest.mark.parametrize("commands", REGRESSIONS)
+def test_a_sequence_that_has_failed_keeps_the_rules(commands):
+    run(commands.split(", "))
+
+
+def test_the_draw_has_every_command():
+    drawn = {command.split()[0].replace("-", "_") for seed in range(100) for command in draw(seed)}
+    assert drawn == {name for name in vars(Years) if not name.startswith(("_", "check_"))} - {"do", "finish", "settle"}
+
+
+def test_shrinking_keeps_only_what_breaks_the_same_rule(monkeypatch):
+    def failure_of(commands):
+        text = ", ".join(commands)
+        return None if "off c1 &" not in text else Broken(RETURNS if "revoke" in text else GAINS, text)
+
+    monkeypatch.setattr(sequences, "failure_of", failure_of)
+    drawn = ["begin 3", "save &", "off c1 &", "export", "revoke &", "wait 40"]
+    assert shrink(drawn, failure_of(drawn))[0] == ["begin 1", "off c1 &", "revoke"]
