@@ -88,7 +88,7 @@ def test_both_secrets_change_under_traffic_and_nodes_that_were_off_follow(tmp_pa
         with traffic_on(client):
             assert "Changed the gossip key on 5 nodes" in client.cli("rotate", "gossip-key")
             printed = client.cli("rotate", "authority")
-        assert ("Step 1 of 2" in printed, printed.count("rostra invite revoke"), "Save a backup" in printed) == (True, 1, True)
+        assert ("Step 1 of 2" in printed, printed.count("rostra invite revoke"), "backup has the present" in printed) == (True, 1, True)
         assert [each.name for each in site.machines if not follows(each, one)] == []
         assert (old_key in keys_of(one), old_authority in trusted_by(one), keys_of(two, "wan")) == (False, False, keys_of(one))
         assert [file for file in (two.data / "admission").iterdir() if old_private in file.read_text()] == []
