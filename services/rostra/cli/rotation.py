@@ -1,4 +1,4 @@
-"""The decisions of ``rostra rotate all`` (docs/design/admission.md). Pure.
+"""The decisions of ``rostra rotate all`` (docs/design/admission.md#a-stolen-server). Pure.
 
 ``seen`` is always an answer of ``GET /v1/operator/secrets/holders``.
 """

@@ -1,4 +1,4 @@
-"""Finds all that can get a new secret of the cluster (docs/design/admission.md)."""
+"""Finds all that can get a new secret of the cluster (docs/design/admission.md#a-stolen-server)."""
 
 from __future__ import annotations
 
