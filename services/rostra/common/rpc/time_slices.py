@@ -25,6 +25,7 @@ from typing import Final, NamedTuple, TypeVar
 T = TypeVar("T")
 
 SLICE_S: Final = 0.001
+"""Time that passes, not processor time. On a busy machine a slice does less work, but at least one step."""
 CHECK_EVERY: Final = 16
 """Items between two checks of the clock."""
 OVERRUN_S: Final = 0.02
@@ -127,6 +128,8 @@ class _Lane:
         self._loop = loop
         self._rests = rests
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
+        self._woken = 0
+        """Tasks that have left ``_waiting``, but run only in the next turn. Until then, no other task may take the slice."""
         self._served = 0
         self._end = 0.0
         self._processor_s = 0.0
@@ -134,11 +137,11 @@ class _Lane:
 
     def take_if_free(self) -> bool:
         """Takes a part of this turn's slice, unless others wait for it or it is used up."""
-        return not self._waiting and self._take()
+        return not (self._waiting or self._woken) and self._take()
 
     async def wait(self, place: int) -> None:
         """Returns in a later turn, with a part of its slice. The lowest place goes first."""
-        if not self._waiting:
+        if not (self._waiting or self._woken):
             await asyncio.sleep(0)  # work that is alone in its lane needs no place
             if self.take_if_free():
                 return
@@ -146,7 +149,11 @@ class _Lane:
             turn = self._loop.create_future()
             heappush(self._waiting, (place, next(_numbers), turn))
             self._schedule()
-            await turn
+            try:
+                await turn
+            finally:
+                if turn.done() and not turn.cancelled():
+                    self._woken -= 1
             if self._take():
                 return
 
@@ -176,6 +183,7 @@ class _Lane:
             turn = heappop(self._waiting)[2]
             if not turn.cancelled():
                 turn.set_result(None)
+                self._woken += 1
                 wanted -= 1
         if self._waiting:
             self._schedule()  # behind the woken tasks

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 
 from rostra.common.rpc import time_slices
-from rostra.common.rpc.time_slices import TimeSlice, begin_request
+from rostra.common.rpc.time_slices import TimeSlice, begin_request, may_begin_request
 
 
 class Loop:
@@ -100,3 +100,46 @@ async def test_a_lane_rests_after_a_step_that_could_not_be_divided(loop: Loop, m
     assert rest_s == pytest.approx(0.1, abs=0.005)
     go_on()
     await waiting
+
+
+async def test_two_long_jobs_of_the_process_take_turns(loop: Loop) -> None:
+    async def job(name: str) -> None:
+        time_slice = TimeSlice()
+        await time_slice.next()
+        await loop.work(name, 50, time_slice)
+
+    await asyncio.gather(job("a"), job("b"))
+    assert [name for _, name in loop.steps] == ["a", "b"] * 50
+
+
+@pytest.mark.parametrize("lane", ["own", "first", "further"])
+async def test_work_that_was_alone_in_its_lane_does_not_pass_a_task_that_was_woken(loop: Loop, lane: str) -> None:
+    # In the lane of further slices, the oldest request goes first: so the short one is the older.
+    short = TimeSlice() if lane == "own" else await begin_request()
+    long = TimeSlice() if lane == "own" else await begin_request()
+
+    async def long_work() -> None:
+        for _ in range(300):
+            await (begin_request() if lane == "first" else long.next())
+            loop.step("long")
+
+    working = asyncio.create_task(long_work())
+    for _ in range(10):
+        await asyncio.sleep(0)
+    before = len(loop.steps)
+    await (begin_request() if lane == "first" else short.next())
+    assert len(loop.steps) - before <= 2
+    await working
+
+
+async def test_a_task_that_is_cancelled_after_it_was_woken_leaves_the_lane_free(loop: Loop) -> None:
+    for turns in range(8):
+        tasks = [asyncio.create_task(loop.request(number, 1)) for number in range(4)]
+        for _ in range(turns):
+            await asyncio.sleep(0)
+        for task in tasks:
+            task.cancel()
+        await asyncio.wait(tasks)
+        for _ in range(3):
+            await asyncio.sleep(0)
+        assert may_begin_request()
