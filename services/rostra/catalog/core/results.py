@@ -19,6 +19,8 @@ MAX_RESULTS: Final = 32_768
 """Outcomes remembered. The catalog cannot apply that many writes within the hold time."""
 MAX_TRANSACTION_BYTES: Final = 1024
 """Largest encoded result of a transaction that is remembered. A repeated request gets no result if it was larger."""
+ENCODED_AT_ONCE: Final = 8
+"""Records of a result that are encoded between two comparisons with that limit."""
 
 
 class CommandOutcome(Struct, frozen=True):
@@ -71,9 +73,10 @@ class Results:
         """Stores the outcome of a request. A request without ID is ignored."""
         if not request_id:
             return
-        result = outcome.transaction
-        if result is not None and transaction_result_to_proto(result).ByteSize() > MAX_TRANSACTION_BYTES:
+        if outcome.transaction is not None and not _is_small(outcome.transaction):
             outcome = CommandOutcome(outcome.index, outcome.error)
+        if outcome.error is not None:
+            outcome = CommandOutcome(outcome.index, _without_traceback(outcome.error), outcome.transaction)
         if request_id not in self._results:
             self._order.append(request_id)
         self._results[request_id] = outcome
@@ -97,3 +100,21 @@ class Results:
         self._subjects = dict(subjects)
         self._results = dict(results)
         self._order = deque(self._results)
+
+
+def _is_small(result: TransactionResult) -> bool:
+    """Whether the encoded result is within ``MAX_TRANSACTION_BYTES``. It has only repeated fields, so the sizes of its parts add up."""
+    size = 0
+    for start in range(0, max(len(result.results), len(result.errors)), ENCODED_AT_ONCE):
+        part = slice(start, start + ENCODED_AT_ONCE)
+        size += transaction_result_to_proto(TransactionResult(result.results[part], result.errors[part])).ByteSize()
+        if size > MAX_TRANSACTION_BYTES:
+            return False
+    return True
+
+
+def _without_traceback(error: RostraError) -> RostraError:
+    """A copy of the error. The original holds the stack frames that it passes, and with them the command and the request."""
+    bare = type(error).__new__(type(error), *error.args)
+    vars(bare).update(vars(error))
+    return bare

@@ -73,8 +73,8 @@ class Faults:
     __slots__ = ("_states",)
 
     def __init__(self) -> None:
-        self._states: dict[Key, dict[int, set[str]]] = {}
-        """The IDs of an owner's checks by state, so that the worst state is found without a look at each check."""
+        self._states: dict[Key, dict[int, int]] = {}
+        """The number of an owner's checks in each state, so that the worst state is found without a look at each check."""
 
     def worst(self, owner: Key) -> int:
         """The worst state of the checks of that service, or of the node itself if the (folded) ID is empty."""
@@ -98,20 +98,17 @@ class Faults:
         nodes = {node for node, service_id in states if not service_id}
         return [key for key in keys if key in states or key[0] in nodes]
 
-    def change(self, owner: Key, check_id: str, state: int) -> tuple[int, int]:
-        """Sets the state of a check; one that was removed counts as passing. Returns the worst state before and after."""
+    def change(self, owner: Key, before: int, after: int) -> tuple[int, int]:
+        """Counts a check that changes its state; one that does not exist counts as passing. Returns the worst state before and after."""
         states = self._states.get(owner)
         if states is None:
-            if state != _PASSING:
-                self._states[owner] = {state: {check_id}}
-            return _PASSING, state
+            self._states[owner] = {after: 1}
+            return _PASSING, after
         was = max(states)
-        for old, check_ids in tuple(states.items()):
-            check_ids.discard(check_id)
-            if not check_ids:
-                del states[old]
-        if state != _PASSING:
-            states.setdefault(state, set()).add(check_id)
+        if before != _PASSING and (left := states.pop(before) - 1):
+            states[before] = left
+        if after != _PASSING:
+            states[after] = states.get(after, 0) + 1
         elif not states:
             del self._states[owner]
             return was, _PASSING
@@ -144,7 +141,7 @@ def note_check(
     check = new or old
     if before == after or check is None:
         return
-    was, now = faults.change(owner, check.check_id.lower(), after)
+    was, now = faults.change(owner, before, after)
     moves: list[Any] = []
     if was != now:
         for service in services:

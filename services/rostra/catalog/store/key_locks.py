@@ -21,7 +21,8 @@ class KeyLocks:
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
         self._holders: SortedDict[bytes, str] = SortedDict()
-        self._held: dict[str, set[bytes]] = {}
+        self._held: dict[str, dict[bytes, None]] = {}
+        """The keys of each session. The garbage collector would visit a set, but not a dictionary of strings."""
         self._delays: dict[bytes, int] = {}
         self._ends: list[tuple[int, bytes]] = []
         """A heap. An entry that does not agree with ``_delays`` has no meaning."""
@@ -43,12 +44,12 @@ class KeyLocks:
         old = self._holders.pop(key, "")
         if old:
             keys = self._held[old]
-            keys.discard(key)
+            del keys[key]
             if not keys:
                 del self._held[old]
         if session:
             self._holders[key] = session
-            self._held.setdefault(session, set()).add(key)
+            self._held.setdefault(session, {})[key] = None
 
     def delay_end(self, key: bytes) -> int:
         """The time of the log, in nanoseconds, from which on the key can be locked; 0: it is not delayed."""

@@ -23,7 +23,8 @@ class SessionTable(Table[str, Session]):
     def __init__(self, journal: Journal) -> None:
         super().__init__()
         self._journal = journal
-        self._bound: dict[Binding, set[str]] = {}
+        self._bound: dict[Binding, dict[str, None]] = {}
+        """The sessions that depend on each. The garbage collector would visit a set, but not a dictionary of strings."""
         self._lost: set[str] = set()
         self.changed: set[str] | None = None
         """Collects the keys that are set, if the leader's timers have put a set here. It is no part of the replicated state."""
@@ -41,12 +42,12 @@ class SessionTable(Table[str, Session]):
             self.changed.add(key)
         if old is not None:
             for binding in bindings(old):
-                self._bound[binding].discard(key)
+                del self._bound[binding][key]
                 if not self._bound[binding]:
                     del self._bound[binding]
         if record is not None:
             for binding in bindings(record):
-                self._bound.setdefault(binding, set()).add(key)
+                self._bound.setdefault(binding, {})[key] = None
         super().set(key, record)
 
     def on(self, node: str) -> list[Session]:
@@ -57,7 +58,7 @@ class SessionTable(Table[str, Session]):
         """Notes that the check is critical, or that the check or node is gone."""
         bound = self._bound.get(binding)
         if bound:
-            self._lost |= bound
+            self._lost.update(bound)
 
     def take_lost(self) -> list[str]:
         """The sessions that must end now, in order of ID."""

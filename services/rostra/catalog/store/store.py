@@ -8,16 +8,16 @@ properties.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from functools import partial
-from typing import TypeVar
 
+from msgspec import Struct
 from msgspec.structs import replace
 from sortedcontainers import SortedDict, SortedList
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.catalog.store.effects import Effect, Faults, note_check, note_node, note_service
+from rostra.catalog.store.key_groups import KeyGroups
 from rostra.catalog.store.key_history import KeyHistory
 from rostra.catalog.store.key_store import KeyStore
 from rostra.catalog.store.query_table import QueryTable
@@ -42,8 +42,6 @@ from rostra.common.model.topics import (
     node_service_key,
 )
 
-K = TypeVar("K")
-
 _STATE_TOPICS = {status: Topic(TopicKind.CHECKS, status.value) for status in HealthStatus}
 
 
@@ -52,14 +50,12 @@ def fold(name: str) -> str:
     return name.lower()
 
 
-class NameUse:
+class NameUse(Struct, gc=False):
     """The number of instances and the tags in use of one service name. Names that differ in case are counted apart."""
 
-    __slots__ = ("instances", "tags")
-
-    def __init__(self) -> None:
-        self.instances = 0
-        self.tags: Counter[str] = Counter()
+    instances: int = 0
+    tags: dict[str, int] = {}
+    """The number of instances with each tag."""
 
     def change(self, old_tags: set[str], new_tags: set[str]) -> bool:
         """Replaces the tags of one instance. Returns whether the tags in use changed."""
@@ -71,7 +67,7 @@ class NameUse:
                 changed = True
         for tag in new_tags - old_tags:
             changed |= tag not in self.tags
-            self.tags[tag] += 1
+            self.tags[tag] = self.tags.get(tag, 0) + 1
         return changed
 
 
@@ -94,8 +90,8 @@ class Store:
         """What the changes since the last commit mean for people."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
         self._node_of_id: dict[str, str] = {}
-        self._instances: dict[str, SortedList[Key]] = {}
-        self._checks_of: dict[Key, SortedList[Key]] = {}
+        self._instances: KeyGroups[str] = KeyGroups()
+        self._checks_of: KeyGroups[Key] = KeyGroups()
         self._checks_in: dict[HealthStatus, SortedList[Key]] = {status: SortedList() for status in HealthStatus}
         self._touched_services: dict[str, list[Service]] = {}
         """The services of the nodes whose own checks have changed in this command. They are touched once, not for each check."""
@@ -122,7 +118,7 @@ class Store:
 
     def checks_of(self, node: str, service_id: str) -> list[Check]:
         """Checks of that service, or of the node itself when the (folded) ID is empty, in order of ID."""
-        return self.checks.all_of(self._checks_of.get((node, service_id), ()))
+        return self.checks.all_of(self._checks_of.of((node, service_id)))
 
     def checks_in(self, status: HealthStatus) -> list[Check]:
         """Checks in that state in order of node and ID."""
@@ -138,25 +134,25 @@ class Store:
 
     def instances(self, service: str) -> list[ServiceInstance]:
         """Instances of the service of that folded name, in order of node and ID."""
-        return [instance for key in self._instances.get(service, ()) if (instance := self.instance(key)) is not None]
+        return [instance for key in self._instances.of(service) if (instance := self.instance(key)) is not None]
 
     def instance_keys(self, service: str) -> list[Key]:
         """The keys of the instances of the service of that folded name, in order."""
-        return list(self._instances.get(service, ()))
+        return list(self._instances.of(service))
 
     def services_named(self, name: str) -> Iterator[tuple[Key, Service, list[Check]]]:
         """The instances of the service of that folded name with their keys and own checks, in order. The store may change meanwhile."""
         for key in self.instance_keys(name):
             service = self.services.get(key)
             if service is not None:
-                yield key, service, self.checks.all_of(self._checks_of.get(key, ()))
+                yield key, service, self.checks.all_of(self._checks_of.of(key))
 
     def instance(self, key: Key) -> ServiceInstance | None:
         """The instance with its node and every check that concerns it."""
         node, service = self.node(key[0]), self.services.get(key)
         if node is None or service is None:
             return None
-        checks = self.checks.all_of((*self._checks_of.get((key[0], ""), ()), *self._checks_of.get(key, ())))
+        checks = self.checks.all_of((*self._checks_of.of((key[0], "")), *self._checks_of.of(key)))
         return ServiceInstance(node, service, tuple(checks))
 
     def summary(self, name: str) -> ServiceSummary | None:
@@ -218,7 +214,7 @@ class Store:
         if old is None or service is None or old.name != service.name:
             note_service(self.effects, self.faults, node, key, old, service)
         if before != after:
-            _move(self._instances, before, after, key)
+            self._instances.move(key, before, after)
         self.services.set(key, service)
 
     def set_check(self, key: Key, check: Check | None) -> None:
@@ -234,7 +230,7 @@ class Store:
         if before != after:
             if before is not None:
                 self._touch_check(before, old, None)
-            _move(self._checks_of, before, after, key)
+            self._checks_of.move(key, before, after)
         if old is None or check is None or old.status is not check.status:
             if old is not None:
                 self._checks_in[old.status].remove(key)
@@ -305,15 +301,3 @@ class Store:
 def without_coordinate(node: Node | None) -> Node | None:
     """The node without its coordinate; the identical object if it has none."""
     return node if node is None or node.coordinate is None else replace(node, coordinate=None)
-
-
-def _move(index: dict[K, SortedList[Key]], before: K | None, after: K | None, key: Key) -> None:
-    """Moves the key from the list at ``before`` to the list at ``after``. None stands for no list."""
-    if before is not None:
-        keys = index[before]
-        keys.remove(key)
-        if not keys:
-            del index[before]
-    if after is not None:
-        keys = index.get(after) or index.setdefault(after, SortedList())
-        keys.add(key)

@@ -35,28 +35,28 @@ class AccessKind(enum.IntEnum):
     BINDING_RULE = 5
 
 
-class Link(Struct, frozen=True):
+class Link(Struct, frozen=True, gc=False):
     """A policy or role that a token or role links to."""
 
     id: str = ""
     name: str = ""
 
 
-class ServiceIdentity(Struct, frozen=True):
+class ServiceIdentity(Struct, frozen=True, gc=False):
     """Grants what an instance of the service needs. Without datacenters, it is valid in all of them."""
 
     service: str
     datacenters: tuple[str, ...] = ()
 
 
-class NodeIdentity(Struct, frozen=True):
+class NodeIdentity(Struct, frozen=True, gc=False):
     """Grants what the agent of the node needs, in one datacenter."""
 
     node: str
     datacenter: str
 
 
-class TemplatedPolicy(Struct, frozen=True):
+class TemplatedPolicy(Struct, frozen=True, gc=False):
     """Grants the rules that a template makes for a name. Without datacenters, they are valid in all of them."""
 
     template: str
@@ -64,7 +64,7 @@ class TemplatedPolicy(Struct, frozen=True):
     datacenters: tuple[str, ...] = ()
 
 
-class Policy(Struct, frozen=True):
+class Policy(Struct, frozen=True, gc=False):
     """Rules in HCL or JSON, as they were written. Without datacenters, they are valid in all of them. ``origin``: see ``Copied``."""
 
     id: str
@@ -77,7 +77,7 @@ class Policy(Struct, frozen=True):
     origin: str = ""
 
 
-class Role(Struct, frozen=True):
+class Role(Struct, frozen=True, gc=False):
     """A named set of policies and identities."""
 
     id: str
@@ -92,7 +92,7 @@ class Role(Struct, frozen=True):
     origin: str = ""
 
 
-class Invitation(Struct, frozen=True):
+class Invitation(Struct, frozen=True, gc=False):
     """Which machines an invitation admits. ``max_uses`` 0: any number."""
 
     for_servers: bool = False
@@ -100,7 +100,7 @@ class Invitation(Struct, frozen=True):
     uses: int = 0
 
 
-class Membership(Struct, frozen=True):
+class Membership(Struct, frozen=True, gc=False):
     """What the servers know of an admitted node. The fields are described at ``AclMembership`` in acl.proto."""
 
     is_server: bool = False
@@ -113,7 +113,7 @@ class Membership(Struct, frozen=True):
     fetches_keys: bool = False
 
 
-class Token(Struct, frozen=True):
+class Token(Struct, frozen=True, gc=False):
     """A credential. ``secret_id`` is what a request carries; ``accessor_id`` names the token and grants nothing. Times are in nanoseconds
     since 1970; the expiration time is 0 for a token that does not expire."""
 

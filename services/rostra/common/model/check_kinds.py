@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 
-class CheckDefinition(Struct, frozen=True):
+class CheckDefinition(Struct, frozen=True, gc=False):
     """How to run a check. Durations are in seconds. A check that an agent runs has exactly one kind."""
 
     http: str = ""

@@ -7,7 +7,7 @@ from msgspec import Struct
 DIMENSIONS = 8
 
 
-class Coordinate(Struct, frozen=True):
+class Coordinate(Struct, frozen=True, gc=False):
     """A point with a height, which stands for the node's access link. All values but ``error`` are in seconds."""
 
     vector: tuple[float, ...] = (0.0,) * DIMENSIONS

@@ -21,7 +21,7 @@ class MemberStatus(enum.Enum):
     FAILED = "failed"
 
 
-class Member(Struct, frozen=True):
+class Member(Struct, frozen=True, gc=False):
     """The state of one member.
 
     A higher ``incarnation`` is newer, in whatever order messages arrive. ``status_ltime`` is the Lamport time of the intent that last

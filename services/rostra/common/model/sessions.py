@@ -14,7 +14,7 @@ class SessionBehavior(enum.Enum):
     DELETE = "delete"
 
 
-class Session(Struct, frozen=True):
+class Session(Struct, frozen=True, gc=False):
     """A session on ``node``. It ends when a check in ``node_checks`` or ``service_checks`` is critical or removed. ``ttl`` is as the client
     wrote it. ``checks`` is only shown: it has the IDs from the old field of Consul's API."""
 

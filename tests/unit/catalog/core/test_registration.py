@@ -193,7 +193,8 @@ def test_a_request_that_comes_again_gets_its_first_result_and_is_not_done_twice(
     assert again.outcome.index == 1
     assert book.node("a") is None
     refused = book.do(registration("a", service=service("", "x")), b"2").outcome
-    assert book.do(registration("a"), b"2").outcome == refused
+    repeated = book.do(registration("a"), b"2").outcome
+    assert (repeated.index, repr(repeated.error)) == (refused.index, repr(refused.error))
 
 
 def test_only_the_last_results_are_remembered() -> None:

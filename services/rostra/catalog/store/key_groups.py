@@ -1,0 +1,65 @@
+"""Keys in order, in many groups: the instances of each service, or the checks of each instance.
+
+Most groups are small, and a small one is a tuple. The garbage collector stops tracking a tuple of strings, but would visit five objects for
+each ``SortedList``.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Sequence
+from typing import Final, Generic, TypeVar
+
+from sortedcontainers import SortedList
+
+from rostra.catalog.store.tables import Key
+
+MAX_TUPLE: Final = 64
+"""Most keys in a tuple, which each change copies. A group that has shrunk to half of this is a tuple again."""
+
+N = TypeVar("N")
+
+
+class KeyGroups(Generic[N]):
+    """Groups by name. No group is empty."""
+
+    __slots__ = ("_groups",)
+
+    def __init__(self) -> None:
+        self._groups: dict[N, tuple[Key, ...] | SortedList[Key]] = {}
+
+    def __contains__(self, name: N) -> bool:
+        return name in self._groups
+
+    def of(self, name: N) -> Sequence[Key]:
+        """The keys of the group, in order. Copy them if the group may change while they are in use."""
+        return self._groups.get(name, ())
+
+    def move(self, key: Key, before: N | None, after: N | None) -> None:
+        """Moves the key from one group to another. None stands for no group."""
+        if before is not None:
+            self._remove(before, key)
+        if after is not None:
+            self._add(after, key)
+
+    def _add(self, name: N, key: Key) -> None:
+        keys = self._groups.get(name, ())
+        if not isinstance(keys, tuple):
+            keys.add(key)
+        elif len(keys) < MAX_TUPLE:
+            at = bisect_left(keys, key)
+            self._groups[name] = (*keys[:at], key, *keys[at:])
+        else:
+            self._groups[name] = SortedList((*keys, key))
+
+    def _remove(self, name: N, key: Key) -> None:
+        keys = self._groups[name]
+        if not isinstance(keys, tuple):
+            keys.remove(key)
+            if len(keys) <= MAX_TUPLE // 2:
+                self._groups[name] = tuple(keys)
+        elif len(keys) > 1:
+            at = keys.index(key)
+            self._groups[name] = keys[:at] + keys[at + 1 :]
+        else:
+            del self._groups[name]
