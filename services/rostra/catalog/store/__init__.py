@@ -1,6 +1,6 @@
 """The records of the catalog, with their derived indexes. Pure.
 
-``store``          all records, in ``tables``; with ``session_table``, ``query_table`` and ``access_tables``
+``store``          all records, in ``tables`` and ``key_groups``; with ``session_table``, ``query_table`` and ``access_tables``
 ``key_store``      the keys, in ``sorted_records``; with ``key_locks``, ``deletions`` and ``key_names``
 ``key_history``    the earlier versions of keys
 ``record_types``   registry: one row for each type of record

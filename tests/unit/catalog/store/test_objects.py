@@ -34,7 +34,7 @@ def tracked_objects(root):
 
 
 def identifier(number):
-    return str(uuid.UUID(int=number + 1))
+    return str(uuid.UUID(int=number + 100))
 
 
 def node(number):
