@@ -1,0 +1,77 @@
+"""The first answer about a service or node. Most names that are read once are not read again soon, so it is only a list of entries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import TypeVar
+
+from rostra.common.model.topics import Entry, Topic, Value
+from rostra.views.view import LOADS, View
+
+T = TypeVar("T")
+
+
+class Answer(View):
+    """Is read like a view, but never changes, and caches nothing. ``entries`` are in order of key, and ``size`` is the sum of their
+    weights. Without a ``history``, it stands for an answer that has not arrived."""
+
+    __slots__ = ("_entries", "_size")
+
+    lasts = False
+
+    def __init__(self, topic: Topic, history: str = "", index: int = 0, entries: Sequence[Entry] = (), size: int = 0) -> None:
+        self.topic = topic
+        self.history = history
+        self.index = index
+        self.loads = next(LOADS) if history else 0
+        self.hides = False
+        self._entries = entries
+        self._size = size
+
+    def to_view(self) -> View:
+        """Returns a view with the same entries and version, so that all that was made of this answer stays valid."""
+        view = View(self.topic)
+        if self.history:
+            view.load(self.history, self.index, self._entries, self._size)
+        view.loads, view.hides = self.loads, self.hides
+        return view
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def __contains__(self, key: str) -> bool:
+        return self.get(key) is not None
+
+    @property
+    def size(self) -> int:
+        return self._size
+
+    def get(self, key: str) -> Entry | None:
+        for entry in self._entries:
+            if entry.key == key:
+                return entry
+        return None
+
+    def entries(self) -> Sequence[Entry]:
+        return self._entries
+
+    def values(self) -> Sequence[Value]:
+        return [entry.value for entry in self._entries if entry.value is not None]
+
+    def frozen(self) -> View:
+        return self
+
+    def fragments(self, render: Callable[[Entry], T]) -> list[T]:
+        return list(map(render, self._entries))
+
+    def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
+        return render(entry)
+
+    def missing(self, render: Callable[[Entry], object]) -> int:
+        return len(self._entries)
+
+    def memo(self, key: Hashable, make: Callable[[], T]) -> T:
+        return make()
+
+    def announce(self) -> None:
+        """Does nothing: a reader that waits for changes gets a view."""
