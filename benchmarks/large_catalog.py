@@ -12,7 +12,8 @@ from typing import Final
 
 from rostra.catalog.backup.backup import Backup
 from rostra.catalog.core.state import CatalogState
-from rostra.common.model.catalog import Check, Command, HealthStatus, Node, Registration, Service
+from rostra.common.model.catalog import Check, HealthStatus, Node, Registration, Service
+from rostra.common.model.changes import Command
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction
 
 TEAMS: Final = ("checkout", "search", "billing", "media", "fraud", "maps", "mail", "orders")
