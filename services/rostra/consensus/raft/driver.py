@@ -480,6 +480,8 @@ class Consensus:
 
     async def change_membership(self, action: ChangeAction, member: Member, *, only_at_index: int = 0, timeout_s: float = HOLD_S) -> int:
         """Makes one single-server change, and returns its index when it is committed. Raises ``UnknownOutcome`` after ``timeout_s``."""
+        if self.core.role is Role.LEADER and not self.core.term_confirmed:
+            await self.read_index(ReadMode.QUORUM, timeout_s=timeout_s)  # a new leader answers once an entry of its term is committed
         index = self.core.change_membership(action, member, self._clock(), only_at_index=only_at_index)
         future = self._proposer.follow(index, self._clock())
         self.wake()

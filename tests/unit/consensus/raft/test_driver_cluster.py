@@ -271,6 +271,20 @@ async def test_leadership_is_handed_over_on_request(tmp_path: Path) -> None:
         assert leadership.leader == target.core.id
 
 
+async def test_a_new_leader_removes_the_former_one_at_its_first_attempt(tmp_path: Path) -> None:
+    async with cluster(tmp_path) as (network, servers):
+        former = await leader_of(network)
+        target = next(server for server in servers if server is not former)
+        handing_over = asyncio.create_task(former.transfer_leadership(target.core.id))
+        async for leadership in target.watch_leadership():
+            if leadership.leader == target.core.id:
+                break
+        assert not target.core.term_confirmed
+        await target.change_membership(ChangeAction.REMOVE, Member(former.core.id, Suffrage.VOTER))
+        assert former.core.id not in target.core.configuration.voters
+        await handing_over
+
+
 async def test_a_leader_whose_disk_is_full_hands_over_and_follows_again_when_there_is_room(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
