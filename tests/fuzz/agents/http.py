@@ -70,6 +70,8 @@ BODIES: dict[str, tuple[Any, ...]] = {
     "/v1/agent/check/update/{check}": ({"Status": "passing", "Output": "fine"},),
     "/v1/coordinate/update": ({"Node": "fuzzed", "Coord": {"Vec": [0.1] * 8, "Error": 1.5, "Adjustment": 0, "Height": 1e-5}},),
     "/v1/operator/keyring": ({"Key": "3lg9DxVfKNzI8O+IQ5Ek+Q=="},),
+    "/v1/operator/secrets/backup-key": ({"Key": "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"},),
+    "/v1/operator/secrets/token": ({"SecretID": "55555555-5555-4555-8555-555555555555"},),
     "/v1/operator/autopilot/configuration": (
         {
             "CleanupDeadServers": True,

@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from rostra.common.model.catalog import Check, HealthStatus, Service
+from tests.fuzz.agents.http import BODIES as FUZZED_BODIES
 
 from .conftest import World
 
@@ -20,6 +21,13 @@ async def test_the_description_names_every_route_and_nothing_else(world: World) 
     assert described == {(route.method, route.path) for route in world.role.table.routes}
     identifiers = [operation["operationId"] for methods in document["paths"].values() for operation in methods.values()]
     assert len(set(identifiers)) == len(identifiers)
+
+
+async def test_the_fuzz_test_has_a_body_for_each_route_that_takes_json(world: World) -> None:
+    paths = msgspec.json.decode((await world.get("/v1/openapi.json")).body)["paths"]
+    bodies = [(path, each["requestBody"]["content"]) for path in paths for each in paths[path].values() if "requestBody" in each]
+    with_json = {path for path, content in bodies if next(iter(content.values()))["schema"] and not path.startswith("/v1/acl/")}
+    assert with_json - set(FUZZED_BODIES) == set()
 
 
 ODD = ["", "?index=abc", "?wait=1", "?filter=%28", "?filter=Name==n1", "?stale&consistent", "?pretty", "?dc=dc9", "?ns=x", "?format=text",
