@@ -93,6 +93,16 @@ def create(server: Server, kind: str, path: str, body: dict[str, Any]) -> None:
 
 def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> None:
     host, data, (first, second) = "127.0.34.50", cluster.folder / "far", cluster.servers.all
+
+    def is_named() -> bool:
+        """The caller stays unnamed if the agent or the leader stalls, so each attempt makes a new change."""
+        for enable in ("true", "false"):
+            assert first.api.put(f"/v1/catalog/maintenance/{second.name}?enable={enable}", within_s=30).is_success
+        rows = [server.api.get(f"/v1/console/changes?node={second.name}").json()["rows"][0] for server in (first, second)]
+        return all((row["id"], row["by"]["kind"]) == ("_node_maintenance", "token") for row in rows)
+
+    # This comes first: it also raises the level that authors need, if the leader's first write could not.
+    eventually(is_named, SOON_S, "both servers name the caller")
     gossip, web = f"-gossip=unix:{data}/gossip.sock", '-hcl=service { name = "web", id = "web/1" }'
     cluster.start("gossip,gateway", "far", host, f"-local=unix:{data}/local.sock")
     local = cluster.start("local", "far", host, gossip, web)
@@ -113,14 +123,6 @@ def test_maintenance_from_elsewhere_is_that_of_the_node(cluster: Cluster) -> Non
     cluster.says("disabled", far, "-node=far", "-disable", "-service=web/1")
     cluster.has("far")
 
-    def is_named() -> bool:
-        """The caller stays unnamed if the agent or the leader stalls, so each attempt makes a new change."""
-        for enable in ("true", "false"):
-            assert first.api.put(f"/v1/catalog/maintenance/{second.name}?enable={enable}", within_s=30).is_success
-        rows = [server.api.get(f"/v1/console/changes?node={second.name}").json()["rows"][0] for server in (first, second)]
-        return all((row["id"], row["by"]["kind"]) == ("_node_maintenance", "token") for row in rows)
-
-    eventually(is_named, SOON_S, "both servers name the caller")
     lines = prepared_rostra().run(cluster.folder, "changes", f"-http-addr={second.http}", f"-token={MANAGEMENT}", "-node=far").stdout
     assert "[by the leader]" in lines
     assert f'[by the agent, with token {uuid.UUID(int=101, version=4)} "t1"]' in lines
