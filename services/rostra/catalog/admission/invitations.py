@@ -6,10 +6,8 @@ from typing import Final
 
 from rostra.catalog.store.access_tables import AccessTables
 from rostra.common.model.access import AdmitNode, Token
-from rostra.common.model.admission import Heritage, short_fingerprint
+from rostra.common.model.admission import MAX_FORMER, Heritage, short_fingerprint
 
-MAX_FORMER: Final = 6
-"""The number of former CAs that the secrets keep (``rostra.agent.admission.keys``)."""
 _CA: Final = ", CA "
 
 

@@ -7,9 +7,10 @@ import uuid
 import pytest
 
 from rostra.agent.admission import keys
-from rostra.catalog.admission.invitations import MAX_FORMER, changes_left, description
+from rostra.catalog.admission.invitations import changes_left, description
 from rostra.common.admission.cluster_file import read_cluster_file
 from rostra.common.model.access import MANAGEMENT_POLICY, AccessKind, AdmitNode, Invitation, Link, Membership, TemplatedPolicy, Token
+from rostra.common.model.admission import MAX_FORMER
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.rpc.caller import acting_for
 from rostra.errors import PermissionDenied
