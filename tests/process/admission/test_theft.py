@@ -1,0 +1,148 @@
+"""A server is stolen, and directly afterwards all servers are lost. The operator types the commands of members.md and recovery.md."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import shutil
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from tests.process.deploy.previous import NoHistory, last_version, prepared_version
+from tests.process.harness.lan import reason_against
+from tests.process.harness.program import Program, prepared_rostra
+from tests.support.waiting import eventually
+
+from .hosts import SOON_S, Agent, Town, town_in
+from .test_year import token_in
+
+pytestmark = [pytest.mark.process, pytest.mark.timeout(900)]
+
+SERVERS = ("s1", "s2", "s3")
+ATTEMPT_S = 10.0
+"""How long a machine of the thief runs if it is not refused."""
+
+
+@pytest.fixture
+def town(tmp_path: Path) -> Iterator[Town]:
+    if reason := reason_against():
+        pytest.skip(reason)
+    with town_in(tmp_path, (*SERVERS, "web", "away", "early", "again")) as town:
+        yield town
+
+
+@pytest.fixture(params=["new", "upgraded"])
+def first_program(request: pytest.FixtureRequest) -> Program:
+    """The version that makes the cluster."""
+    try:
+        return prepared_rostra() if request.param == "new" else prepared_version(last_version())
+    except NoHistory as error:
+        pytest.skip(str(error))
+
+
+def test_a_theft_and_then_a_total_loss(town: Town, first_program: Program) -> None:
+    secrets, stolen_files, place = (town.folder / name for name in ("secrets", "stolen-files", "backups"))
+    s1, s2, stolen, web, away, early, again = town.agents.values()
+    made = first_program.run(town.folder, "init", "-servers", ",".join(town[name].address for name in SERVERS), str(secrets))
+    assert made.returncode == 0, made.stderr
+    shutil.copytree(secrets, stolen_files)
+    town.token = stolen_token = token_in(secrets / "admin.env")
+    saves = f"-backup-to={place}"
+    for server, files in ((s1, secrets), (s2, secrets), (stolen, stolen_files)):
+        server.start(f"-init-from={files}/cluster.json", "-bootstrap-expect=3", saves, program=first_program)
+    for client in (web, away):
+        client.start(f"-invite-file={secrets}/invite", program=first_program)
+    eventually(lambda: away.serves().voters() == set(SERVERS), SOON_S)
+    web.serves().cli("kv", "put", "motto", "hello")
+    if first_program is not prepared_rostra():
+        for agent in (s1, s2, stolen, web, away):
+            agent.serves().stop()
+            agent.start(program=prepared_rostra()).serves()
+    away.stop()
+
+    # The stolen server leads, and the thief has already joined under a second name.
+    thiefs_file = f"-init-from={stolen_files}/cluster.json"
+    early.start(thiefs_file).serves()
+    eventually(lambda: leads(stolen, s1), SOON_S, "the stolen server leads")
+    with returning(again, thiefs_file):
+        said = s1.cli("rotate", "all", "-stolen=s3", "-keep=s1,s2,web,away", "-yes", str(secrets))
+    assert "The newest backup has the present members and secrets" in said
+    town.token = token_in(secrets / "admin.env")
+    new_secrets = secrets_in(secrets)
+    assert found_on(s1.data, new_secrets) == set(new_secrets), "the search finds them where they are"
+
+    for server in (s1, s2):
+        server.kill()
+    for server in (s1, s2):
+        shutil.rmtree(server.data)
+    s1.start("-server", f"-init-from={place}", f"-backup-key-file={secrets}/backup.key", saves).serves()
+    s2.start(f"-init-from={secrets}/cluster.json", "-bootstrap-expect=3", saves)
+    away.start()
+    for client in (web, away):
+        assert client.serves().cli("kv", "get", "motto") == "hello"
+    eventually(lambda: web.voters() == {"s1", "s2"}, SOON_S)
+
+    # The stolen machine returns with its disk, and then as a new one.
+    stolen.kill()
+    stolen.start()
+    eventually(lambda: "cannot fetch its certificate" in stolen.processes[-1].output, SOON_S, "the stolen server is refused")
+    early.kill()
+    assert early.start(thiefs_file, "-node=late", f"-data-dir={early.data}/late").processes[-1].wait(SOON_S) == 1
+    assert s1.api.get("/v1/acl/nodes", headers={"X-Consul-Token": stolen_token}).status_code == 403
+    assert {each["Node"] for each in json.loads(s1.cli("node", "list", "-format=json"))} == {"s1", "s2", "web", "away"}
+    assert {each["Name"] for each in s1.api.get("/v1/agent/members").json() if each["Status"] == 1} == {"s1", "s2", "web", "away"}
+    for machine in (stolen, early, again):
+        assert found_on(machine.data, new_secrets) == set(), machine.name
+
+
+def leads(server: Agent, desk: Agent) -> bool:
+    desk.run("operator", "raft", "transfer-leader", f"-id={(server.data / 'node-id').read_text().strip()}")
+    return desk.api.get("/v1/status/leader").json() == f"{server.address}:8300"
+
+
+@contextmanager
+def returning(machine: Agent, *flags: str) -> Iterator[None]:
+    """The machine asks for admission again and again, each time with a new name and a new data folder."""
+    done = threading.Event()
+
+    def attempts() -> None:
+        for number in itertools.count():
+            process = machine.start(*flags, f"-node=thief-{number}", f"-data-dir={machine.data}/{number}").processes[-1]
+            until = time.monotonic() + ATTEMPT_S
+            while process.is_running and time.monotonic() < until and not done.wait(0.2):
+                pass
+            machine.kill()
+            if done.wait(1.0):
+                return
+
+    thief = threading.Thread(target=attempts)
+    thief.start()
+    try:
+        yield
+    finally:
+        done.set()
+        thief.join()
+    assert len(machine.processes) > 1
+
+
+def secrets_in(folder: Path) -> dict[str, tuple[bytes, ...]]:
+    """The forms in which a disk can have each secret of ``cluster.json``."""
+    file = json.loads((folder / "cluster.json").read_text())
+    gossip_key, key_line = file["Heritage"]["GossipKeys"][0], file["Heritage"]["AuthorityKey"].splitlines()[2]
+    tokens = {name: (secret.encode(),) for name, secret in file["Tokens"].items()}
+    return {"gossip key": (gossip_key.encode(), base64.b64decode(gossip_key)), "key of the CA": (key_line.encode(),), **tokens}
+
+
+def found_on(disk: Path, secrets: dict[str, tuple[bytes, ...]]) -> set[str]:
+    found = set()
+    for file in disk.rglob("*"):
+        with suppress(OSError):  # a folder, a socket, or a file that was replaced meanwhile
+            data = file.read_bytes()
+            found |= {name for name, forms in secrets.items() if any(form in data for form in forms)}
+    return found
