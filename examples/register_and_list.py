@@ -4,7 +4,6 @@ python register_and_list.py [HOST:PORT]
 """
 
 import sys
-from collections.abc import Iterator
 
 import grpc
 
@@ -19,21 +18,10 @@ from rostra.v1.catalog_pb2 import (
     RegisterRequest,
     Registration,
     Service,
-    ServiceInstance,
 )
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 TIMEOUT_S = 10.0
-
-
-def instances(catalog: CatalogServiceStub, service: str) -> Iterator[ServiceInstance]:
-    request = ListServiceInstancesRequest(service=service, paged=True)  # in pages, the list may have any length
-    while True:
-        page = catalog.ListServiceInstances(request, timeout=TIMEOUT_S)
-        yield from page.instances
-        if not page.next:
-            return
-        request.after = page.next
 
 
 def main(address: str) -> None:
@@ -48,7 +36,8 @@ def main(address: str) -> None:
         print(f"registered at log index {written.index}")
 
         # A read after a write sees it: reads are linearizable unless ReadOptions says otherwise.
-        for instance in instances(catalog, "printing"):
+        found = catalog.ListServiceInstances(ListServiceInstancesRequest(service="printing"), timeout=TIMEOUT_S)
+        for instance in found.instances:
             states = ", ".join(f"{check.name}: {HealthStatus.Name(check.status)}" for check in instance.checks)
             print(f"{instance.service.name} on {instance.node.name} at {instance.node.address}:{instance.service.port} ({states})")
 

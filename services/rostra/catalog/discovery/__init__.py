@@ -1,8 +1,7 @@
 """Nodes, services and checks for clients.
 
 ``servicer``               CatalogService: one call for each read or write
-``lists``                  the answers of its lists, whole or in pages; ``reads`` has their entries, pure
-``instances``              the instances that a request selects, and their watch
+``reads``                  the answers to single reads; pure
 ``inventory``              counts over all instances; pure
 ``wan_keys``               gossip keys of the WAN pool, for client agents
 ``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
 
 from msgspec import Struct
 
@@ -61,12 +60,8 @@ class QueryClient(ServerClient):
     async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
         """The query with that ID, or all, in order of ID. Empty if there is none."""
         request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id)
-        meta: Any = None
-        found: dict[str, PreparedQuery] = {}
-        async for page in self._pages("ListQueries", request, wait_s=blocking_s(options)):
-            meta = meta or page.meta
-            found |= {query.id: query_from_proto(query) for query in page.queries}
-        return result_from(list(found.values()), meta)
+        answer = await self._call("ListQueries", request, wait_s=blocking_s(options))
+        return result_from([query_from_proto(query) for query in answer.queries], answer.meta)
 
     async def execute(
         self,
