@@ -28,10 +28,6 @@ class Reading(NamedTuple):
     consistency: Consistency
 
 
-Tell: TypeAlias = Callable[[Reading | RostraError | None], None]
-"""Takes what ``Reader.read`` would return or raise. None: call ``read``, because the rights of the token have changed."""
-
-
 class Reader(Protocol):
     """The read side of a hub."""
 
@@ -52,11 +48,6 @@ class Reader(Protocol):
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         """Returns the current views at once, without a check of their freshness; None if this process does not have one of them."""
-        ...
-
-    def ask(self, topic: Topic, tell: Tell) -> bool:
-        """A stale ``read`` of one service or node without a task, after ``peek`` has returned None. Calls ``tell`` once, in a later
-        callback of the event loop. Returns False, and does nothing, if the caller has to use ``read``."""
         ...
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
@@ -86,10 +77,6 @@ class BarrierReader(Reader, Protocol):
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
         """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
-        ...
-
-    def ask(self, topic: Topic, tell: Tell, barrier: Barrier | None = None) -> bool:
-        """With a ``barrier`` that was reached, the reading is as fresh as that."""
         ...
 
 

@@ -7,7 +7,6 @@ from typing import Final
 
 from rostra.common.model.topics import Entry, Topic
 from rostra.errors import RostraError
-from rostra.views.answer import Answer
 from rostra.views.view import View
 
 EVERYTHING: Final = "*"
@@ -16,7 +15,7 @@ EVERYTHING: Final = "*"
 
 class TopicSubscription:
     """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
-    the view has a snapshot, and may be read. ``view`` is only an ``Answer`` until the name comes again or is subscribed.
+    the view has a snapshot, and may be read.
 
     ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
     and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
@@ -65,7 +64,7 @@ class TopicSubscription:
 
     def __init__(self, topic: Topic, now: float) -> None:
         self.topic = topic
-        self.view: View = Answer(topic)
+        self.view = View(topic)
         self.loaded = False
         self.last_used = now
         self.pins = 0
@@ -92,16 +91,10 @@ class TopicSubscription:
         self.offered = self.is_early = False
         self.resumes_to: int | None = None
 
-    def make_view(self) -> View:
-        """Returns the view. Makes it of the first answer, if there is only that."""
-        if isinstance(self.view, Answer):
-            self.view = self.view.to_view()
-        return self.view
-
     def drop(self) -> None:
         """Empties the view, because its readers may no longer see it."""
         self.outdate()
-        self.make_view().drop()
+        self.view.drop()
 
     def outdate(self) -> None:
         """Lets nobody read the view until its next snapshot."""

@@ -18,7 +18,6 @@ from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync
-from rostra.views.answer import Answer
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import NearTopics
@@ -110,12 +109,8 @@ class Subscriptions:
 
     def give_up(self, subscription: TopicSubscription) -> None:
         """Withdraws an open question that nobody waits for."""
-        if not subscription.pins and self.is_open(subscription):
+        if subscription.is_question and not subscription.pins and self._topics.get(subscription.topic) is subscription:
             self._release(subscription)
-
-    def is_open(self, subscription: TopicSubscription) -> bool:
-        """Whether it is a question that waits for its answer."""
-        return subscription.is_question and self._topics.get(subscription.topic) is subscription
 
     def position(self) -> int:
         """Returns a position after all events so far."""
@@ -131,29 +126,19 @@ class Subscriptions:
         return None if found is None or found.kept_at is None or self.clock() - found.kept_at > MAX_AGE_S else found
 
     def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
-        """Returns a service or node that is not subscribed, as the catalog of this process has it now; None if the stream has to bring it.
-        A name that comes again gets a view. Entries that have not changed stay in it, with all that was rendered from them."""
+        """Returns the view of a service or node that is not subscribed, as the catalog of this process has it now. Returns None if the
+        stream has to bring it. Entries that have not changed stay in the view, with all that was rendered from them."""
         version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
-            return found.make_view()
+            return found.view
         content = near.read(topic, self.token_of(topic, ()), self.history.place)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
         self.history.reached(near.place)
-        if found is None:
-            found = TopicSubscription(topic, now)
-            found.view = Answer(topic, self.history.name, content.index, content.entries, sum(map(weight, content.entries)))
-        else:
-            self._kept.take(topic)
-            self._update_near(found, content)
-        found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
-        self._kept.share(found)
-        self._kept.put(found)
-        return found.view
-
-    def _update_near(self, found: TopicSubscription, content: SnapshotPart) -> None:
-        view = found.make_view()
+        found = self._kept.take(topic) or TopicSubscription(topic, now)
+        view = found.view
+        view.hides = content.hides
         if view.history == self.history.name and found.visible_set == content.visible_set:
             keys = {entry.key for entry in content.entries}
             gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
@@ -161,6 +146,10 @@ class Subscriptions:
         else:
             view.history = ""  # so it takes any index
             view.load(self.history.name, content.index, content.entries)
+        found.version, found.visible_set, found.kept_at = version, content.visible_set, now
+        self._kept.share(found)
+        self._kept.put(found)
+        return view
 
     def covers(self, barrier: Barrier, subscription: TopicSubscription) -> bool:
         """Whether the view is as fresh as the barrier proves.
@@ -301,14 +290,12 @@ class Subscriptions:
         parts, size = subscription.parts or (), subscription.parts_size
         subscription.parts, subscription.parts_size, subscription.reloads_at = None, 0, None
         view.hides, subscription.loaded = last.hides, not last.once
-        if example is not None:
-            subscription.make_view().load_from(example.view)
-        elif view.lasts or not last.once:
-            subscription.make_view().load(self.history.name, index, parts, size)
+        if example is None:
+            view.load(self.history.name, index, parts, size)
         else:
-            subscription.view = Answer(subscription.topic, self.history.name, index, parts, size)
-            subscription.view.hides = last.hides
+            view.load_from(example.view)
         if last.once:
+            self._kept.share(subscription)
             return self._answered(subscription, index)
         subscription.kept_at = None
         self.changes += 1
@@ -385,17 +372,13 @@ class Subscriptions:
             self._room.make_place()
             subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
             subscription.version, subscription.refused = None, ()
-            if subscription.view.history:
-                subscription.make_view()
         return subscription
 
     def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
         """Requests a topic from the server, instead of an earlier request."""
         self._unsubscribe(subscription)
         subscription.is_question = once
-        if not once:
-            subscription.make_view()
-            self.changes += 1
+        self.changes += not once
         if self._opened_at is not None:
             self._outbox.add(subscription)
 
@@ -465,7 +448,6 @@ class Subscriptions:
         elif index == subscription.view.index:
             subscription.kept_at = subscription.last_used
         subscription.forget_stream()
-        self._kept.share(subscription)
         self._kept.put(subscription)
         return subscription
 
