@@ -21,6 +21,7 @@ from rostra.version import VERSION
 from tests.interop.kubernetes.api_server import ADMIN, ApiServer
 from tests.interop.kubernetes.chart import CHART, NAMESPACE, SERVERS, Objects, helm, objects_in, pods_in, rendered, started
 from tests.process.harness.program import this_rostra
+from tests.support.waiting import eventually
 
 MANIFESTS_COMMIT = "3bb9a2a"
 """Version 0.3.0, the last one with manifests."""
@@ -270,6 +271,7 @@ def test_clients_that_register_pods_may_only_list_and_watch(cluster: ApiServer, 
     assert pod["automountServiceAccountToken"]
     user = {"Impersonate-User": f"system:serviceaccount:{NAMESPACE}:{pod['serviceAccountName']}"}
     paths = ("/api/v1/services", "/apis/discovery.k8s.io/v1/endpointslices", "/api/v1/secrets", "/api/v1/pods")
+    eventually(lambda: cluster.api.get(paths[0], headers=user).is_success, 30, "the API server applies the binding")
     assert [cluster.api.get(path, headers=user).status_code for path in paths] == [200, 200, 403, 403]
     (values,) = [loaded.values for component, _, loaded in agents("pods", secrets, tmp_path) if component == "client"]
     assert [values[f"kubernetes.{key}"] for key in ("enabled", "node", "token")] == [True, "node-0", secrets["rostra-pods"]["token"]]

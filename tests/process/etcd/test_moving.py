@@ -100,6 +100,12 @@ def change(servers: Servers, commands: Sequence[Sequence[str]]) -> None:
         server.start()
         eventually(server.leader, 30, f"{server.name} knows a leader")
     servers.wait_for_leader()
+    wait_for_the_token(servers)
+
+
+def wait_for_the_token(servers: Servers) -> None:
+    """The first leader of a log stores the management token after its election."""
+    eventually(lambda: servers["s1"].api.get("/v1/acl/token/self").is_success, 30, "the management token works")
 
 
 def test_a_cluster_moves_from_raft_to_etcd_and_back_with_all_its_data(tmp_path: Path) -> None:
@@ -108,6 +114,7 @@ def test_a_cluster_moves_from_raft_to_etcd_and_back_with_all_its_data(tmp_path: 
         server.api.act_for(ROOT)
     with etcd.started(Etcd(tmp_path)) as cluster, started(servers):
         commands = [server.command for server in servers.all]
+        wait_for_the_token(servers)
         data = fill(servers["s1"])
         watchers = [Watcher(server, path) for server in servers.all for path in PATHS]
         with ExitStack() as watching:
