@@ -21,6 +21,7 @@ REGRESSIONS = [
     "begin 1, off s1, on s1",
     "begin 1, off c1, rotate authority, invite client",
     "begin 1, remove c1, wait 40, init-again",
+    "begin 1, off c1, admit c2, rotate authority, rotate gossip-key, admit s2, lose-all rejoin",
 ]
 """Sequences that have broken a rule, with a fault of an earlier version or a planted one."""
 

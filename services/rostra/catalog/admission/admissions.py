@@ -274,7 +274,8 @@ class Admissions:
         raise PermissionDenied("the invitation is wrong or was revoked: the cluster does not know it")
 
     def _require_free(self, name: str, old: Token | None, terms: Invitation, host: str) -> None:
-        """A name in gossip proves nothing, and may be the newcomer's own. A node without ``serfHealth`` counts as alive."""
+        """A name in gossip proves nothing, and may be the newcomer's own. A node without ``serfHealth`` counts as alive, unless it is a
+        server that gossip does not list: a backup may be from the moment before the leader gave it that check."""
         store = self._store
         node, health = store.nodes.get(fold(name)), store.checks.get((fold(name), fold(SERF_HEALTH)))
         lives = node is not None and (health is None or health.status is not HealthStatus.CRITICAL)
@@ -285,6 +286,8 @@ class Admissions:
         known, advice = membership_of(store, old), f"choose another with -node, or run rostra node remove {name}"
         gone = (MemberStatus.FAILED, MemberStatus.LEFT)
         elsewhere = any(each.status not in gone and not same_host(each.address, host) for each in self._members.named(name))
+        if health is None and known.is_server and all(each.status in gone for each in self._members.named(name)):
+            lives = False
         if lives or elsewhere or self._is_recent(old.create_time_ns):
             raise Unavailable(f"a living node has the name {name}: {advice}")
         if terms.for_servers:

@@ -133,11 +133,24 @@ async def test_a_living_node_keeps_its_name(world: World, admissions: Admissions
     admissions._clock_ns = clock
     for name in ("printer", "registered"):
         await world.role.writes.write(Registration(Node(name, HOST)))
+    world.gossip.change(member("registered", address=HOST))
     world.gossip.change(member("gossips", id=ID_2))
-    await world.until(lambda: "gossips" in world.role.members.members)
+    await world.until(lambda: {"registered", "gossips"} <= set(world.role.members.members))
     for name, host in (("printer", HOST), ("Registered", HOST), ("gossips", "10.0.0.2")):
         with pytest.raises(Unavailable, match="choose another with -node"):
             await admit(admissions, invitation, name, host=host)
+
+
+@pytest.mark.parametrize("is_server", [True, False])
+async def test_without_serf_health_only_a_server_that_gossip_lacks_is_replaced(
+    world: World, admissions: Admissions, is_server: bool
+) -> None:
+    await admit(admissions, await invite(world, for_servers=is_server), "a")
+    await world.role.writes.write(Registration(Node("a", HOST)))
+    invitation = await invite(world, for_servers=is_server)
+    later(admissions, ARRIVAL_NS)
+    with contextlib.nullcontext() if is_server else pytest.raises(Unavailable, match="a living node"):
+        await admit(admissions, invitation, "a", host=HOST)
 
 
 async def test_a_name_that_only_gossip_knows_is_free(world: World, admissions: Admissions) -> None:
