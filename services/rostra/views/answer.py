@@ -36,6 +36,11 @@ class Answer(View):
         view.loads, view.hides = self.loads, self.hides
         return view
 
+    def load_from(self, other: View) -> bool:
+        """Shares the entries of ``other``, which are equal to its own."""
+        self._entries = other.entries()
+        return True
+
     def __len__(self) -> int:
         return len(self._entries)
 
@@ -72,6 +77,10 @@ class Answer(View):
 
     def memo(self, key: Hashable, make: Callable[[], T]) -> T:
         return make()
+
+    def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
+        """Never calls the listener, because an answer does not change."""
+        return lambda: None
 
     def announce(self) -> None:
         """Does nothing: a reader that waits for changes gets a view."""

@@ -226,7 +226,7 @@ def name_bytes(topic: Topic) -> int:
 
 def size_of(views: Iterable[View]) -> int:
     """About how many bytes of memory the entries of the views take. Shared entries count once."""
-    return sum(content.size for content in {view._content for view in views if view.lasts})
+    return sum({id(view._content if view.lasts else view.entries()): view.size for view in views}.values())
 
 
 class FrozenView(View):

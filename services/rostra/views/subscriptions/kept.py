@@ -77,8 +77,9 @@ class Kept:
     def share(self, subscription: TopicSubscription) -> None:
         """Lets a view share its content with the last answer to another token, if that was the same."""
         topic, view = subscription.topic, subscription.view
-        if subscription.visible_set and view.lasts:
+        if subscription.visible_set:
             other = self._last.get((topic.kind, topic.name), view)
-            if other is not view and (other.history, other.index, other.entries()) == (view.history, view.index, view.entries()):
+            can_share = other is not view and (other.lasts or not view.lasts)
+            if can_share and (other.history, other.index, *other.entries()) == (view.history, view.index, *view.entries()):
                 view.load_from(other)
             self._last[topic.kind, topic.name] = view

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from rostra.common.model.topics import Entry, Topic
+from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
 from rostra.views.answer import Answer
 from rostra.views.view import View
@@ -65,7 +65,7 @@ class TopicSubscription:
 
     def __init__(self, topic: Topic, now: float) -> None:
         self.topic = topic
-        self.view: View = Answer(topic)
+        self.view = Answer(topic) if topic.kind in NAMED else View(topic)
         self.loaded = False
         self.last_used = now
         self.pins = 0

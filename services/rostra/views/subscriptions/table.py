@@ -136,7 +136,10 @@ class Subscriptions:
         version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
-            return found.make_view()
+            if not found.view.lasts:
+                found.make_view()
+                self._kept.share(found)
+            return found.view
         content = near.read(topic, self.token_of(topic, ()), self.history.place)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
