@@ -51,8 +51,10 @@ def test_the_worst_state_is_that_of_the_worst_check(changes: list[tuple[str, str
     states: dict[str, dict[str, int]] = {"": {}, "web": {}}
     for owner, check_id, worse in changes:
         before = max([passing, *states[owner].values()])
-        states[owner][check_id] = passing + worse
-        assert faults.change(("a", owner), check_id, passing + worse) == (before, max(states[owner].values()))
+        old, new = states[owner].get(check_id, passing), passing + worse
+        states[owner][check_id] = new
+        if old != new:
+            assert faults.change(("a", owner), old, new) == (before, max(states[owner].values()))
         assert faults.of_instance(("a", "web")) == max([*states[""].values(), *states["web"].values()])
         assert {owner for _, owner in faults.owners()} == {each for each in states if set(states[each].values()) - {passing}}
 
