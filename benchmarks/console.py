@@ -24,8 +24,9 @@ from typing import Any, Final
 import httpx
 import psutil
 import rows
-from large_catalog import backup_file
+from large_catalog import Size, backup_file
 from rows import Row
+from timed_agent import Clock
 
 sys.path.insert(0, str(Path(__file__).parents[1]))
 
@@ -64,11 +65,11 @@ LIMITS: Final = {"first": 60.0, "all": 150.0, "readable": 400.0, "task": 50.0, "
 
 @dataclass(frozen=True)
 class Agent:
-    """``clock`` is the file of ``timed_agent``."""
+    """A server that runs as a ``timed_agent``."""
 
     process: psutil.Process
     url: str
-    clock: Path
+    clock: Clock
 
     def cpu_s(self) -> float:
         return float(sum(self.process.cpu_times()[:2]))
@@ -76,17 +77,9 @@ class Agent:
     @contextmanager
     def timed(self, longest_ms: list[float]) -> Iterator[None]:
         """Adds the longest turn of the event loop within the block, and the longest full collection of garbage."""
-        result = self.clock.with_name(f"{self.clock.name}.longest")
-        self.clock.touch()
-        time.sleep(0.2)
-        try:
-            yield
-        finally:
-            self.clock.unlink()
-        while not result.exists() or not result.read_text().endswith("\n"):
-            time.sleep(0.05)
-        longest_ms += map(float, result.read_text().split())
-        result.unlink()
+        self.clock.start()
+        yield
+        longest_ms += self.clock.stop()
 
 
 @contextmanager
@@ -105,7 +98,7 @@ def agent(folder: Path) -> Iterator[Agent]:
     ]
     command += [f"-data-dir={folder / 'data'}", f"-bind={HOST}", f"-client={HOST}", "-log-level=err", *ports.flags()]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-    found = Agent(psutil.Process(process.pid), f"http://{HOST}:{ports.http}", clock)
+    found = Agent(psutil.Process(process.pid), f"http://{HOST}:{ports.http}", Clock(process.pid, clock))
     try:
         wait_until_ready(found.url)
         yield found
@@ -244,7 +237,7 @@ def main() -> int:
     program = find_browser()
     if program is None:
         raise SystemExit("chromium is not on PATH, and ROSTRA_BROWSER is not set")
-    file = backup_file(options.nodes, options.instances, options.services)
+    file = backup_file(Size(options.nodes, options.instances, options.services, keys=0, wide=0))
     with tempfile.TemporaryDirectory() as folder, agent(Path(folder)) as started, chromium(program, HOST) as browser:
         httpx.put(f"{started.url}/v1/snapshot", content=file, timeout=300.0, trust_env=False).raise_for_status()
         time.sleep(5.0)  # what the restore left to free

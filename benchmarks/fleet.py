@@ -101,11 +101,13 @@ async def _keep_changing(door: Door, traffic: Traffic) -> None:
 
 @dataclass(frozen=True)
 class Case:
-    """A row. By default the client agent is asked, and the figure is processor time; with ``rate``, the leader, and requests a second."""
+    """A row. The figure is processor time, or with ``rate`` requests a second. A rate asks the leader, and all else by default the
+    client agent."""
 
     name: str
     draw: Draw
     rate: bool = False
+    at_leader: bool = False
     uniform: bool = False
     connections: int = CONNECTIONS
     background: Callable[[Side, Door], AbstractAsyncContextManager[None]] = lambda side, door: nullcontext()
@@ -125,7 +127,7 @@ class Case:
         return side.traffic(uniform=self.uniform or self.rate)
 
     async def _measure(self, side: Side, requests: Iterator[Request], door: Door | None = None) -> float:
-        door = door or side.fleet.door(of_leader=self.rate)
+        door = door or side.fleet.door(of_leader=self.rate or self.at_leader)
         async with self.background(side, door):
             began, used_s = time.monotonic(), side.fleet.processor_s()
             count = await send_all(door, requests, self.connections)
@@ -212,6 +214,9 @@ def _on_new_connection(traffic: Traffic) -> Http:
 CASES: Final[Sequence[Case]] = (  # the cold ones first: the others ask for any name
     EarlyDns("DNS of 3,000 services, cold", Traffic.dns, rate=True, before=0, passes=1),
     EarlyDns("DNS of 3,000 services, second and third time", Traffic.dns, rate=True, before=1, passes=2),
+    Cold("a first DNS question at a server", Traffic.dns, at_leader=True, share=0.008),
+    Cold("a first DNS question through a client", Traffic.dns, share=0.008),
+    Cold("a first read of health at a server", Traffic.health, at_leader=True, share=0.004),
     Cold("keys, cold", Traffic.read_key, rate=True, share=0.035),
     Cold("lists, cold", Traffic.list_folder, rate=True, share=0.012),
     Cold("keys on new connections, cold", _on_new_connection, rate=True, share=0.014),

@@ -16,7 +16,7 @@ from fleet_load import Http
 
 NODES: Final = 1000
 SERVICES = 3000
-SERVICE_SETS: Final = 2
+SERVICE_SETS: Final = 4
 """So many times ``SERVICES`` are stored. Only cold rows ask for those after the first set."""
 KEYS = 100_000
 TOKENS = 5000

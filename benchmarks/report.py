@@ -1,4 +1,4 @@
-"""Compares rostra with the Consul on PATH, without and with access control, and writes the pages. It takes about ten minutes.
+"""Compares rostra with the Consul on PATH, and writes the pages. The parts are: without access control, with it, and the large size.
 
 It installs this tree into a new environment first, as the README tells a user to. The files are written again after each row, so a run that
 is stopped keeps what it has. A row that fails is named, and the others go on.
@@ -28,32 +28,39 @@ import fleet
 import fleet_agent
 import fleet_data
 import machine
+import msgspec
 import pages
 import uvloop
 from fleet_cluster import running_fleet
 from http_agents import Program, programs
-from rows import Row
-from targets import GUARDED, OPEN, TARGETS
+from large import Large
+from rows import Row, cost_row
+from targets import GUARDED, LARGE, LONGEST_TURN, OPEN, TARGETS
 
 ROOT: Final = Path(__file__).parents[1]
 ROW_S: Final = 120.0
 """A row that takes longer has failed."""
 REST_S: Final = 15.0
-SETTINGS: Final = {"off": [OPEN], "on": [GUARDED], "both": [OPEN, GUARDED]}
+PARTS: Final = {"open": OPEN, "guarded": GUARDED, "large": LARGE}
 
 
 @dataclass(frozen=True)
 class Run:
-    """What was asked for, and what was found so far."""
+    """The measurement of the part ``name``. It adds to ``report``, and writes the files after each row."""
 
     options: argparse.Namespace
     report: pages.Report
-    began: float
+    name: str
+    began: float = field(default_factory=time.monotonic)
     stolen_before_s: float = field(default_factory=machine.stolen_s)
+
+    @property
+    def part(self) -> pages.Part:
+        return self.report[self.name]
 
     def save(self) -> None:
         share = (machine.stolen_s() - self.stolen_before_s) / (time.monotonic() - self.began)
-        self.report.about["time that the host gave to other machines"] = f"{100 * share:.0f} %"
+        self.part.about["time that the host gave to other machines"] = f"{100 * share:.0f} %"
         write(self.report, ROOT if self.options.publish else self.options.out)
 
     def say(self, text: str) -> None:
@@ -62,41 +69,58 @@ class Run:
     @contextmanager
     def attempt(self, what: str) -> Iterator[None]:
         """Notes a failure of the block, and goes on."""
+        self.part.problems.pop(what, None)
         try:
             yield
         except Exception as error:
             traceback.print_exc()
             self.say(f"FAILED: {what}")
-            self.report.problems[what] = type(error).__name__
+            self.part.problems[what] = type(error).__name__
             self.save()
 
-    def measure(self, setting: str, chosen: Sequence[Program], folder: Path) -> None:
-        """Starts and fills a fleet of each program, and takes all rows."""
-        with self.attempt(setting), ExitStack() as stack:
+    def failures(self) -> list[str]:
+        """What failed, and the rows that are above a limit of 0."""
+        return [*self.part.problems, *(row.name for row in self.part.rows if row.limit == 0 and not row.is_reached)]
 
-            def start(program: Program) -> fleet.Side:
-                running = running_fleet(program, folder / program.name, self.options.network, access=setting == GUARDED)
-                return fleet.Side(stack.enter_context(running))
+    def measure(self, chosen: Sequence[Program], folder: Path) -> None:
+        self.say(f"{self.name}: storing the data")
+        with self.attempt("the start of the servers"), ExitStack() as stack:
+            (self._measure_large if self.name == LARGE else self._measure_fleets)(chosen, folder, stack)
 
-            self.say(f"{setting}: storing the data")
-            with ThreadPoolExecutor() as pool:
-                sides = list(pool.map(start, chosen))
-            uvloop.run(_prepare(sides))
-            self.report.problems.pop(setting, None)
-            for name, unit, take in self.rows(setting, sides, stack):
-                if re.search(self.options.only, name):
-                    with self.attempt(f"{name}, {setting}"):
-                        self._keep(setting, name, unit, take())
+    def _measure_large(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
+        large = Large(chosen, folder, self.options.network, self.options.scale, stack)
+        folder.mkdir()
+        large.fill(self.options.file or folder / "large.snap")
+        for name, step in large.steps().items():
+            if re.search(self.options.only, name):
+                with self.attempt(name):
+                    for row in step():
+                        self.keep(row)
 
-    def rows(
-        self, setting: str, sides: Sequence[fleet.Side], stack: ExitStack
-    ) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
+    def _measure_fleets(self, chosen: Sequence[Program], folder: Path, stack: ExitStack) -> None:
+        def start(program: Program) -> fleet.Side:
+            running = running_fleet(program, folder / program.name, self.options.network, access=self.name == GUARDED)
+            return fleet.Side(stack.enter_context(running))
+
+        with ThreadPoolExecutor() as pool:
+            sides = list(pool.map(start, chosen))
+        uvloop.run(_prepare(sides))
+        for name, unit, take in self.rows(sides, stack):
+            if re.search(self.options.only, name):
+                with self.attempt(name):
+                    ours, peers = take()
+                    row = Row(name=name, unit=unit, ours=ours, peers=peers, more_is_better=unit == "requests/s")
+                    if row.ratio is None:
+                        raise ValueError(f"a median is not above zero: {row}")
+                    self.keep(row)
+
+    def rows(self, sides: Sequence[fleet.Side], stack: ExitStack) -> Iterator[tuple[str, str, Callable[[], fleet_agent.Samples]]]:
         """The name, the unit and the measurement of each row. Warm rows without a target come last, for a run that is stopped early."""
 
         def compare(case: fleet.Case) -> fleet_agent.Samples:
             return uvloop.run(asyncio.wait_for(fleet.compare(case, sides, self.options.seconds), ROW_S))
 
-        first = [case for case in fleet.CASES if case.name in TARGETS[setting] or isinstance(case, fleet.Cold | fleet.EarlyDns)]
+        first = [case for case in fleet.CASES if case.name in TARGETS[self.name] or isinstance(case, fleet.Cold | fleet.EarlyDns)]
         last = [case for case in (*fleet.CASES, *(fleet.MORE if self.options.more else ())) if case not in first]
         yield from ((case.name, case.unit, partial(compare, case)) for case in first)
         fleets = [side.fleet for side in sides]
@@ -108,15 +132,15 @@ class Run:
         yield "client agent: processor time until its first answer", "ms", partial(fleet_agent.first_answer_ms, fleets)
         yield from ((case.name, case.unit, partial(compare, case)) for case in last)
 
-    def _keep(self, setting: str, name: str, unit: str, samples: fleet_agent.Samples) -> None:
-        ours, peers = ([round(value, 2) for value in own] for own in samples)
-        row = Row(name=name, unit=unit, ours=ours, peers=peers, more_is_better=unit == "requests/s", wanted=TARGETS[setting].get(name))
-        if row.ratio is None:
-            raise ValueError(f"a median is not above zero: {samples}")
-        self.report.add(setting, row)
+    def keep(self, row: Row) -> None:
+        ours, peers = ([round(value, 2) for value in own] for own in (row.ours, row.peers))
+        turn_ms = row.turn_ms and round(row.turn_ms, 1)
+        row = pages.with_target(self.name, msgspec.structs.replace(row, ours=ours, peers=peers, turn_ms=turn_ms))
+        self.part.add(row)
+        if turns_ms := [each.turn_ms for each in self.part.rows if each.turn_ms]:
+            self.part.add(pages.with_target(self.name, cost_row(LONGEST_TURN, "ms", [max(turns_ms)])))
         self.save()
-        missed = f"target {row.wanted}" if row.is_reached is False else ""
-        self.say(f"{name:52} {row.value:8.1f} {row.peer_value:8.1f} {unit:11} {row.ratio:6.2f}  {missed}")
+        self.say("  ".join(filter(None, pages.cells(row))))
 
 
 async def _prepare(sides: Sequence[fleet.Side]) -> None:
@@ -145,21 +169,20 @@ def write(report: pages.Report, folder: Path) -> None:
 
 
 def first_report(options: argparse.Namespace, about: dict[str, str]) -> pages.Report:
-    """An empty report, or the published one if only some rows are measured again. Refuses what must not be published."""
+    """An empty report, or the published one, whose other parts stay. Refuses what must not be published."""
     if not options.publish:
-        return pages.Report(about)
-    if options.tiny:
-        raise SystemExit("-tiny only tries the benchmark: its figures cannot be published.")
+        return {name: pages.Part() for name in PARTS.values()}
+    if options.tiny or options.scale != 1 or options.editable:
+        raise SystemExit("-tiny, -scale and -editable only try the benchmark: their figures cannot be published.")
     if not machine.optimisation():
         raise SystemExit(
             f"Not publishing: {sys.executable} was built without profile-guided optimisation, and is slower than the Python that users "
             "have. Make the environment with the Python of Debian, Ubuntu, conda-forge or uv, or one built with --enable-optimizations."
         )
-    if not options.only and options.access == "both":
-        return pages.Report(about)
     report = pages.read(ROOT)
-    if other := [what for what in ("machine", "Python", "rostra", "Consul") if report.about.get(what) != about[what]]:
-        raise SystemExit(f"Not publishing single rows: the published ones differ in {', '.join(other)}. Measure all of them.")
+    for part in [report[PARTS[word]] for word in options.parts] if options.only else []:
+        if other := [what for what in ("machine", "Python", "rostra", "Consul") if part.about.get(what) != about[what]]:
+            raise SystemExit(f"Not publishing single rows: the published ones differ in {', '.join(other)}. Measure all of them.")
     return report
 
 
@@ -167,11 +190,14 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("-publish", action="store_true", help=f"write README.md and {pages.FOLDER}, not copies of them in -out")
     parser.add_argument("-out", type=Path, default=ROOT / "benchmarks/results", metavar="FOLDER")
-    parser.add_argument("-only", default="", metavar="PATTERN", help="a regular expression for the rows; -publish keeps the others")
-    parser.add_argument("-access", choices=SETTINGS, default="both", help="access control; -publish keeps the rows of the other setting")
+    parser.add_argument("-only", default="", metavar="PATTERN", help="a regular expression for rows, or for steps of the large size")
+    parser.add_argument("-parts", nargs="+", choices=PARTS, default=list(PARTS), help="only these; -publish keeps the others")
     parser.add_argument("-more", action="store_true", help="also the processor time of further kinds of requests")
     parser.add_argument("-seconds", type=float, default=1.0, help="of each warm round")
-    parser.add_argument("-tiny", action="store_true", help="a trial with a tenth of the data")
+    parser.add_argument("-tiny", action="store_true", help="a trial of the parts open and guarded, with a tenth of the data")
+    parser.add_argument("-scale", type=float, default=1.0, metavar="FACTOR", help="a trial of the part large, with this share of the data")
+    parser.add_argument("-file", type=Path, help="keeps the backup with the large data here, for later runs of the same scale")
+    parser.add_argument("-editable", action="store_true", help="a trial with the rostra of this environment: install nothing")
     parser.add_argument("-network", default="127.31.0", help="the first three bytes of the agents' addresses")
     parser.add_argument("-render", action="store_true", help="measure nothing: write the published pages again from their samples")
     return parser.parse_args(words)
@@ -180,24 +206,30 @@ def parse(words: Sequence[str]) -> argparse.Namespace:
 def main() -> int:
     options = parse(sys.argv[1:])
     if options.render:
-        write(pages.read(ROOT), ROOT)
+        report = pages.read(ROOT)
+        for name, part in report.items():
+            part.rows = [pages.with_target(name, row) for row in part.rows]
+        write(report, ROOT)
         return 0
     ours, consul = programs()
-    run = Run(options, first_report(options, machine.describe(os.environ["PATH"])), time.monotonic())
-    run.say(f"Python {run.report.about['Python']}; installing rostra")
+    report, failures = first_report(options, machine.describe(os.environ["PATH"])), list[str]()
     if options.tiny:
         fleet_data.shrink()
     for name in [name for name in os.environ if name.startswith(("PYTHON", "CONSUL_", "ROSTRA_"))]:
         del os.environ[name]  # they would change what the agents and commands do
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the agents are stopped
     with tempfile.TemporaryDirectory() as folder:
-        ours = replace(ours, command=[str(install(Path(folder, "environment")))])
-        for number, setting in enumerate(SETTINGS[options.access]):
-            run.measure(setting, (ours, consul), Path(folder, str(number)))
-    print(f"\n{pages.headlines(run.report)}\n{pages.summary(run.report)}")
-    for what, error in run.report.problems.items():
-        print(f"FAILED: {what}: {error}")
-    return 1 if run.report.problems else 0
+        if not options.editable:
+            print("installing rostra", flush=True)
+            ours = replace(ours, command=[str(install(Path(folder, "environment")))])
+        for word in options.parts:
+            if not (options.only and options.publish):
+                report[PARTS[word]] = pages.Part(machine.describe(os.environ["PATH"]))
+            run = Run(options, report, PARTS[word])
+            run.measure((ours, consul), Path(folder, word))
+            failures += [f"FAILED: {run.name}: {what}" for what in run.failures()]
+    print("", pages.headlines(report), pages.summary(report), *failures, sep="\n")
+    return 1 if failures else 0
 
 
 if __name__ == "__main__":

@@ -19,7 +19,8 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``ours`` and ``peers`` are the samples, in ``unit``; where both are as long, those of one place are a pair, one taken right after the
     other. ``peer`` is who is beside us (a program, or a formula). ``wanted``: our ratio to the peer, at least where more is better, at most
-    where less is. ``limit``: the same of our own value. ``at``: the place on a curve (how many members) of the name.
+    where less is. ``limit``: the same of our own value. ``at``: the place on a curve (how many members) of the name. ``turn_ms``:
+    the longest turn of our event loop meanwhile.
     """
 
     name: str
@@ -31,6 +32,7 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     wanted: float | None = None
     limit: float | None = None
     at: float | None = None
+    turn_ms: float | None = None
 
     @property
     def value(self) -> float:
@@ -48,6 +50,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.value / self.peer_value
 
     @property
+    def ratios(self) -> list[float]:
+        """The ratio of each pair of samples."""
+        return [ours / peers for ours, peers in zip(self.ours, self.peers, strict=False) if min(ours, peers) > 0]
+
+    @property
     def is_reached(self) -> bool | None:
         """None where nothing was asked for, or there is nobody to compare with."""
         answers = [
@@ -56,6 +63,11 @@ class Row(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             if asked is not None and reached is not None
         ]
         return all(answers) if answers else None
+
+
+def cost_row(name: str, unit: str, ours: Sequence[float], peers: Sequence[float] = (), *, turn_ms: float | None = None) -> Row:
+    """A row in which less is better."""
+    return Row(name=name, unit=unit, ours=ours, peers=peers, more_is_better=False, turn_ms=turn_ms)
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:

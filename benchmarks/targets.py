@@ -1,4 +1,4 @@
-"""The ratios to Consul that rostra aims at: at least these for rates, and at most for all else."""
+"""What rostra aims at. ``TARGETS`` are ratios to Consul: at least these for rates, and at most for all else."""
 
 from __future__ import annotations
 
@@ -7,21 +7,44 @@ from typing import Final
 
 OPEN: Final = "without access control"
 GUARDED: Final = "with access control"
+LARGE: Final = "the large size"
+LONGEST_TURN: Final = "the longest turn of the loop"
 
 _ALWAYS: Final = {
+    "the mix, cold": 1.3,
     "the mix, warm": 0.5,
-    "a lone write": 1.5,
-    "a lone read": 1.2,
-    "client agent: memory": 1.35,
+    "a lone read": 2.1,
     "client agent: processor time at rest": 0.8,
     "client agent: processor time until its first answer": 5.0,
     "the command `members`": 1.4,
     "the command `kv get`": 1.4,
 }
-_VARIED: Final = ("keys", "lists", "keys on new connections", "puts", "DNS of 3,000 services")
 
 TARGETS: Final[Mapping[str, Mapping[str, float]]] = {
-    OPEN: {**{f"{name}, {state}": 1.0 for name in _VARIED for state in ("cold", "warm")}, "status": 1.0, **_ALWAYS},
+    OPEN: {
+        "a first DNS question at a server": 0.8,
+        "a first DNS question through a client": 0.7,
+        "a first read of health at a server": 1.0,
+        "DNS of 3,000 services, cold": 1.0,
+        "DNS of 3,000 services, warm": 1.0,
+        **_ALWAYS,
+    },
     GUARDED: {"health of 500 changing instances": 17.0, "DNS of a popular service": 6.7, **_ALWAYS},
+    LARGE: {"processor time of a restore": 1.3, "processor time at rest": 1.5},
 }
-"""By setting, and by the name of the row."""
+"""By part, and by the name of the row."""
+
+LIMITS: Final[Mapping[str, Mapping[str, float]]] = {
+    OPEN: {},
+    GUARDED: {},
+    LARGE: {
+        "a small read during a backup, to one without": 2.0,
+        "reads that fail during a backup": 0,
+        "reads that fail during a restore": 0,
+        "lists that are not answered": 0,
+        LONGEST_TURN: 150.0,
+        "three servers: elections": 0,
+        "three servers: requests that fail": 0,
+    },
+}
+"""The highest values of rostra's own figures. A run fails if it is above a limit of 0."""

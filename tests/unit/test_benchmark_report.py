@@ -31,15 +31,15 @@ def benchmarks() -> Iterator[Any]:
 
 @pytest.fixture
 def found(benchmarks: Any) -> Any:
-    """A report in which rostra is twice as good as Consul in every row that has a target."""
-    report = benchmarks.pages.Report(dict.fromkeys(("machine", "rostra", "Consul", "Python"), "of a test"))
+    """A report that has every row with a target, and those of the README. rostra is twice as good as Consul in each."""
+    pages, targets = benchmarks.pages, benchmarks.targets
+    about = dict.fromkeys(("machine", "rostra", "Consul", "Python"), "of a test")
+    report = {part: pages.Part(dict(about)) for part in targets.TARGETS}
     rates = {case.name for case in benchmarks.fleet.CASES if case.rate}
-    for setting, targets in benchmarks.targets.TARGETS.items():
-        for name, wanted in targets.items():
-            ours, unit = (8000.0, "requests/s") if name in rates else (2000.0, "µs")
-            report.add(
-                setting, benchmarks.rows.Row(name=name, unit=unit, ours=[ours], peers=[4000.0], more_is_better=name in rates, wanted=wanted)
-            )
+    for part, name in [*((part, name) for part, names in targets.TARGETS.items() for name in names), *pages.HEADLINES.values()]:
+        ours, unit = (8000.0, "requests/s") if name in rates else (2000.0, "µs")
+        row = benchmarks.rows.Row(name=name, unit=unit, ours=[ours], peers=[4000.0], more_is_better=name in rates)
+        report[part].add(pages.with_target(part, row))
     return report
 
 
@@ -74,33 +74,57 @@ def test_rows_are_written_but_for_what_never_ended(benchmarks: Any, tmp_path: Pa
     assert msgspec.json.decode((tmp_path / "rows").read_bytes(), type=list[row]) == [whole]
 
 
-@pytest.mark.parametrize("target", [0, 8, 9, 11, 14, 16, 19, 21])
-def test_the_readme_has_five_costs_and_the_last_is_the_worst_target(benchmarks: Any, found: Any, target: int) -> None:
-    setting, name, row = found.targets()[target]
-    found.add(setting, msgspec.structs.replace(row, ours=[1234.5 if row.more_is_better else 12345.6]))
-    found.add(setting, benchmarks.rows.Row(name="without a target", unit="requests/s", ours=[1.0], peers=[100.0]))
+def test_the_readme_counts_the_rows_that_are_won_and_marks_those_that_are_lost(benchmarks: Any, found: Any) -> None:
+    part = found[benchmarks.targets.OPEN]
+    part.add(msgspec.structs.replace(part.find("keys, warm"), ours=[1000.0, 3000.0, 2000.0], peers=[4000.0] * 3))
+    part.add(benchmarks.rows.cost_row("not compared", "s", [1.0]))
+    compared = sum(len(part.rows) for part in found.values()) - 1
+    assert f"better than Consul in {compared - 1} of [all {compared} rows]" in benchmarks.pages.headlines(found)
     lines = table(benchmarks, found)
-    assert len({line[0].removeprefix("where rostra loses most: ") for line in lines}) == len(lines) == 5
-    assert lines[-1][0].startswith(f"where rostra loses most: {benchmarks.pages.TITLES[name]}")
-    assert lines[-1][0].endswith("with access control") == (setting == benchmarks.targets.GUARDED)
-    assert [float(line[3]) > 1 for line in lines] == [False, False, False, False, True]
-    for _, *figures, ratio in lines:
-        ours, peers = (float(figure.split()[0].replace(",", "")) for figure in figures)
-        assert f"{ours / peers:.2f}" == ratio
+    assert [line for line in lines if "**" in line[3]] == [["read a key", "2,000 requests/s", "4,000 requests/s", "**0.5** (0.25 to 0.75)"]]
+
+
+def test_a_row_has_the_number_of_its_samples_and_a_range_if_they_differ(benchmarks: Any) -> None:
+    row, cells = benchmarks.rows.cost_row, benchmarks.pages.cells
+    assert cells(row("a", "µs", [1200.0, 1263.0, 1259.0], [2067.0, 1776.0, 3966.0]))[:5] == [
+        "a", "1,260 µs (1,200 to 1,260)", "2,070 µs (1,780 to 3,970)", "0.61 (0.32 to 0.71)", "3",
+    ]  # fmt: skip
+    assert cells(row("b", "MB", [84.0], [56.0]))[:5] == ["b", "84 MB", "56 MB", "**1.5**", "1"]
+
+
+def run_of(benchmarks: Any, report: Any, part: str, folder: Path) -> Any:
+    return benchmarks.report.Run(benchmarks.report.parse(["-out", str(folder)]), report, part, 0.0)
+
+
+@pytest.mark.parametrize("name", ["three servers: elections", "three servers: requests that fail", "lists that are not answered"])
+def test_one_election_or_failed_request_fails_the_run(benchmarks: Any, found: Any, tmp_path: Path, name: str) -> None:
+    run = run_of(benchmarks, found, benchmarks.targets.LARGE, tmp_path)
+    run.keep(benchmarks.rows.cost_row(name, "", [0]))
+    assert run.failures() == []
+    run.keep(benchmarks.rows.cost_row(name, "", [1]))
+    assert run.failures() == [name]
+
+
+def test_the_longest_turn_is_that_of_all_rows(benchmarks: Any, found: Any, tmp_path: Path) -> None:
+    run = run_of(benchmarks, found, benchmarks.targets.LARGE, tmp_path)
+    for number, turn_ms in enumerate([20.0, 400.0, None, 30.0]):
+        run.keep(benchmarks.rows.cost_row(str(number), "ms", [1.0], turn_ms=turn_ms))
+    longest = run.part.find(benchmarks.targets.LONGEST_TURN)
+    assert (longest.value, longest.is_reached) == (400.0, False)
 
 
 def test_a_row_that_fails_is_named_and_the_others_are_saved(benchmarks: Any, found: Any, tmp_path: Path) -> None:
-    setting = benchmarks.targets.OPEN
-    found.rows[setting] = [row for row in found.rows[setting] if row.name != "the mix, warm"]
-    run = benchmarks.report.Run(benchmarks.report.parse(["-out", str(tmp_path)]), found, 0.0)
-    with run.attempt(f"the mix, warm, {setting}"):
+    run, name = run_of(benchmarks, found, benchmarks.targets.OPEN, tmp_path), "DNS of 3,000 services, warm"
+    run.part.rows.remove(run.part.find(name))
+    with run.attempt(name):
         raise TimeoutError
+    assert run.failures() == [name]
     assert benchmarks.pages.read(tmp_path) == found
     page = (tmp_path / "docs/benchmarks/README.md").read_text()
-    assert "26 of 29 targets are reached, and 1 were not measured." in page
-    assert "A run failed: the mix, warm, without access control." in page
-    assert "| the mix, warm | not measured |" in page
-    assert "| status | 8,000 requests/s | 4,000 requests/s | 2.00 | ≥ 1 | yes |" in page
+    assert "20 of 30 targets are reached, and 8 were not measured." in page
+    assert f"**Failed: {name}** (TimeoutError)." in page
+    assert f"| {name} | not measured |" in page
+    assert "| DNS of 3,000 services, cold | 8,000 requests/s | 4,000 requests/s | 2 | 1 | ≥ 1 | yes |" in page
     assert table(benchmarks, found)[0][1:] == ["not measured", "", ""]
     for name in re.findall(r"\]\((\w+\.svg)\)", page):
         assert ElementTree.parse(tmp_path / "docs/benchmarks" / name).getroot().tag.endswith("svg")
@@ -116,9 +140,9 @@ def test_the_published_figures_are_those_of_the_samples(benchmarks: Any) -> None
 
 
 def test_every_target_is_a_row_that_is_measured(benchmarks: Any, found: Any) -> None:
-    run = benchmarks.report.Run(benchmarks.report.parse([]), found, 0.0)
-    for setting, targets in benchmarks.targets.TARGETS.items():
-        names = [name for name, _, _ in run.rows(setting, [], None)]
+    """tests/process/test_benchmark_large.py checks those of the large size."""
+    for part in (benchmarks.targets.OPEN, benchmarks.targets.GUARDED):
+        names, targets = [name for name, _, _ in run_of(benchmarks, found, part, Path()).rows([], None)], benchmarks.targets.TARGETS[part]
         assert len(names) == len(set(names))
         assert set(names) >= {*targets, *(case.name for case in benchmarks.fleet.CASES)}
 
@@ -158,12 +182,18 @@ def test_the_build_of_python_is_recognised(benchmarks: Any, variables: dict[str,
 
 @pytest.mark.parametrize(
     ("words", "optimisation", "reason"),
-    [([], "", "without profile-guided optimisation"), (["-tiny"], "yes", "cannot be published"), (["-only", "a"], "yes", "differ in")],
+    [
+        ([], "", "without profile-guided optimisation"),
+        (["-tiny"], "yes", "cannot be published"),
+        (["-scale", "0.5"], "yes", "cannot be published"),
+        (["-only", "a"], "yes", "differ in"),
+    ],
 )
 def test_misleading_figures_are_not_published(
     benchmarks: Any, found: Any, monkeypatch: pytest.MonkeyPatch, words: list[str], optimisation: str, reason: str
 ) -> None:
     monkeypatch.setattr(benchmarks.machine, "optimisation", lambda: optimisation)
-    assert benchmarks.report.first_report(benchmarks.report.parse(words), found.about).about == found.about
+    about = found[benchmarks.targets.OPEN].about
+    assert benchmarks.report.first_report(benchmarks.report.parse(words), about).keys() == found.keys()
     with pytest.raises(SystemExit, match=reason):
-        benchmarks.report.first_report(benchmarks.report.parse(["-publish", *words]), found.about)
+        benchmarks.report.first_report(benchmarks.report.parse(["-publish", *words]), about)

@@ -1,0 +1,157 @@
+"""The large size, beside Consul: what long work costs one server, and whether it holds up small requests. ``report.py`` runs the steps."""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+import large_backup
+import large_scene
+from http_agents import Program
+from large_catalog import Size, backup_file
+from large_requests import READS, List, Tally, is_answered, lists, steady_requests
+from large_server import Cost, Server, fill_all
+from rows import Row, cost_row
+
+REST_S: Final = 10.0
+ROUNDS: Final = 3
+
+Step = Callable[[], Iterator[Row]]
+
+
+class Large:
+    """Each step starts what it needs, so any of them can run alone, or after one that has failed."""
+
+    def __init__(self, programs: Sequence[Program], folder: Path, network: str, scale: float, stack: ExitStack) -> None:
+        self._programs = programs
+        self._folder = folder
+        self._network = network
+        self._scale = scale
+        self._stack = stack
+        self._size = Size().scaled(scale)
+        self._servers = [self._new_server(program, 0) for program in programs]
+
+    def fill(self, file: Path) -> None:
+        """Stores the data of the backup ``file``, which is made first if it does not exist. Must be called before the steps."""
+        if not file.exists():
+            file.write_bytes(backup_file(self._size, in_consuls_format=True))
+        fill_all(self._servers, file.read_bytes())
+
+    def steps(self) -> dict[str, Step]:
+        """By name. The restore comes after those that need a server as it starts."""
+        return {
+            "start": self._start,
+            "rest": self._rest,
+            "collection": self._collection,
+            "lists": self._lists,
+            "backup and restore": self._backup_and_restore,
+            "scene": self._scene,
+            "small read": self._small_read,
+        }
+
+    def _new_server(self, program: Program, number: int) -> Server:
+        server = Server(program, self._folder, self._network, number)
+        self._stack.callback(server.stop)
+        return server
+
+    def _running(self) -> Sequence[Server]:
+        started = [server for server in self._servers if not server.is_running]
+        for server in started:
+            server.start()
+        for server in started:
+            server.wait_for_data()
+        for server in self._servers:
+            asyncio.run(server.until_quiet())
+        return self._servers
+
+    def _start(self) -> Iterator[Row]:
+        servers = self._running()
+        yield cost_row("processor time of a start", "s", *([server.processor_s()] for server in servers))
+        yield cost_row("memory after the start", "MB", *([server.memory_mb()] for server in servers))
+
+    def _rest(self) -> Iterator[Row]:
+        servers, seconds = self._running(), REST_S * min(1.0, 10 * self._scale)
+        totals_s = [[server.processor_s() for server in servers]]
+        for _ in range(ROUNDS):
+            time.sleep(seconds)
+            totals_s.append([server.processor_s() for server in servers])
+        pairs = map(itertools.pairwise, zip(*totals_s, strict=True))
+        yield cost_row("processor time at rest", "ms a second", *([(b - a) / seconds * 1000 for a, b in own] for own in pairs))
+
+    def _collection(self) -> Iterator[Row]:
+        clock, samples = self._running()[0].clock, []
+        for _ in range(ROUNDS):
+            clock.start()
+            clock.collect()
+            samples.append(clock.stop().collection_ms)
+        yield cost_row("the hourly garbage collection", "ms", samples, turn_ms=max(samples))
+
+    def _lists(self) -> Iterator[Row]:
+        ours, consul = self._running()
+        unanswered = Counter[str]()
+        for wanted in lists(self._size):
+            results = {server: asyncio.run(_read_list(server, wanted)) for server in (ours, consul)[: 1 + wanted.compared]}
+            costs_ms = [[cost.processor_s * 1000] for cost, _ in results.values()]
+            failed = [server.name for server, (_, is_whole) in results.items() if not is_whole]
+            unanswered.update(failed)
+            if failed:
+                yield cost_row(f"`{wanted.target}`: no answer of {failed[0]}", "ms", costs_ms[0], turn_ms=results[ours][0].turn_ms)
+            else:
+                yield cost_row(f"`{wanted.target}`", "ms", *costs_ms, turn_ms=results[ours][0].turn_ms)
+        yield cost_row("lists that are not answered", "lists", [unanswered[ours.name]], [unanswered[consul.name]])
+
+    def _backup_and_restore(self) -> Iterator[Row]:
+        """Each program restores its own file, over the data that it holds."""
+        servers, files = self._running(), dict[Server, bytes]()
+
+        async def save(server: Server) -> None:
+            files[server] = await server.backup()
+
+        async def restore(server: Server) -> None:
+            await server.restore(files[server])
+
+        for name, work in (("a backup", save), ("a restore", restore)):
+            costs, tallies = zip(*(asyncio.run(self._beside_reads(server, work)) for server in servers), strict=True)
+            yield cost_row(f"processor time of {name}", "s", *([cost.processor_s] for cost in costs), turn_ms=costs[0].turn_ms)
+            yield cost_row(f"reads that fail during {name}", "reads", *([tally.failed] for tally in tallies))
+            yield cost_row(f"the slowest read during {name}", "ms", *([max(tally.waits_ms)] for tally in tallies))
+        yield cost_row("memory after all lists and the restore", "MB", *([server.memory_mb()] for server in servers))
+
+    async def _beside_reads(self, server: Server, work: Callable[[Server], Awaitable[None]]) -> tuple[Cost, Tally]:
+        """The cost includes what the server still does after its answer."""
+        await server.until_quiet()
+        async with server.measured() as cost:
+            async with steady_requests([server], self._size, READS) as tally:
+                await work(server)
+            await server.until_quiet()
+        return cost, tally
+
+    def _scene(self) -> Iterator[Row]:
+        self._stop()
+        servers = [self._servers[0], *(self._new_server(self._programs[0], number) for number in (1, 2))]
+        try:
+            yield from large_scene.play(servers, self._size, self._scale)
+        finally:
+            for server in servers:
+                server.stop()
+
+    def _small_read(self) -> Iterator[Row]:
+        self._stop()
+        yield from large_backup.small_reads([self._new_server(program, 3) for program in self._programs], self._scale)
+
+    def _stop(self) -> None:
+        for server in self._servers:
+            server.stop()
+
+
+async def _read_list(server: Server, wanted: List) -> tuple[Cost, bool]:
+    await server.until_quiet()
+    async with server.measured() as cost:
+        is_whole = await is_answered(server, wanted)
+    return cost, is_whole
