@@ -4,6 +4,7 @@ python register_and_list.py [HOST:PORT]
 """
 
 import sys
+from collections.abc import Iterator
 
 import grpc
 
@@ -18,10 +19,22 @@ from rostra.v1.catalog_pb2 import (
     RegisterRequest,
     Registration,
     Service,
+    ServiceInstance,
 )
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 TIMEOUT_S = 10.0
+
+
+def instances(catalog: CatalogServiceStub, service: str) -> Iterator[ServiceInstance]:
+    """Reads the list in pages, so that it may have any length."""
+    request = ListServiceInstancesRequest(service=service, paged=True)
+    while True:
+        page = catalog.ListServiceInstances(request, timeout=TIMEOUT_S)
+        yield from page.instances
+        if not page.next:
+            return
+        request.after = page.next
 
 
 def main(address: str) -> None:
@@ -36,8 +49,7 @@ def main(address: str) -> None:
         print(f"registered at log index {written.index}")
 
         # A read after a write sees it: reads are linearizable unless ReadOptions says otherwise.
-        found = catalog.ListServiceInstances(ListServiceInstancesRequest(service="printing"), timeout=TIMEOUT_S)
-        for instance in found.instances:
+        for instance in instances(catalog, "printing"):
             states = ", ".join(f"{check.name}: {HealthStatus.Name(check.status)}" for check in instance.checks)
             print(f"{instance.service.name} on {instance.node.name} at {instance.node.address}:{instance.service.port} ({states})")
 

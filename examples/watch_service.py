@@ -16,9 +16,13 @@ from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
 
 def watch(catalog: CatalogServiceStub, service: str) -> None:
     token = (("x-consul-token", os.environ.get("CONSUL_HTTP_TOKEN", "")),)
-    for message in catalog.WatchServiceInstances(WatchServiceInstancesRequest(service=service), metadata=token):
-        places = [f"{each.service.address or each.node.address}:{each.service.port}" for each in message.instances]
-        print(f"{service}:", *places, flush=True)
+    request = WatchServiceInstancesRequest(service=service, in_parts=True, without_check_outputs=True)
+    places: list[str] = []
+    for message in catalog.WatchServiceInstances(request, metadata=token):
+        places += [f"{each.service.address or each.node.address}:{each.service.port}" for each in message.instances]
+        if not message.more:  # the list is complete
+            print(f"{service}:", *places, flush=True)
+            places = []
 
 
 if __name__ == "__main__":

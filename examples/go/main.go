@@ -38,10 +38,7 @@ func main() {
 		must(err)
 		fmt.Println("registered", answer.ServiceId)
 	case len(args) == 2 && args[0] == "find":
-		request := &rostrav1.ListServiceInstancesRequest{Service: args[1], PassingOnly: true}
-		answer, err := rostrav1.NewCatalogServiceClient(conn).ListServiceInstances(short, request)
-		must(err)
-		show(args[1], answer.Instances)
+		show(args[1], find(short, conn, args[1]))
 	case len(args) == 2 && args[0] == "watch":
 		keepOpen(func() error { return watchService(ctx, conn, args[1]) })
 	case len(args) == 2 && args[0] == "key":
@@ -67,18 +64,37 @@ func connect() *grpc.ClientConn {
 	return conn
 }
 
+// find reads the list in pages, so that it may have any length.
+func find(ctx context.Context, conn *grpc.ClientConn, name string) (instances []*rostrav1.ServiceInstance) {
+	request := &rostrav1.ListServiceInstancesRequest{Service: name, PassingOnly: true, WithoutCheckOutputs: true, Paged: true}
+	for {
+		page, err := rostrav1.NewCatalogServiceClient(conn).ListServiceInstances(ctx, request)
+		must(err)
+		instances = append(instances, page.Instances...)
+		if page.Next == "" {
+			return instances
+		}
+		request.After = page.Next
+	}
+}
+
 func watchService(ctx context.Context, conn *grpc.ClientConn, name string) error {
-	request := &rostrav1.WatchServiceInstancesRequest{Service: name, PassingOnly: true}
+	request := &rostrav1.WatchServiceInstancesRequest{Service: name, PassingOnly: true, WithoutCheckOutputs: true, InParts: true}
 	stream, err := rostrav1.NewCatalogServiceClient(conn).WatchServiceInstances(ctx, request)
 	if err != nil {
 		return err
 	}
+	var instances []*rostrav1.ServiceInstance
 	for {
 		message, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		show(name, message.Instances)
+		instances = append(instances, message.Instances...)
+		if !message.More { // the list is complete
+			show(name, instances)
+			instances = nil
+		}
 	}
 }
 

@@ -26,30 +26,46 @@ function call(client, method, request, take) {
 }
 
 // Starts a watch again while the agent is away or busy. Other errors, such as a deleted token, end the program.
+// `take` gets the messages of one list or change: a long one comes in several.
 function keepOpen(client, method, request, take) {
-  client[method](request, token).on("data", take).on("error", (error) => {
+  const messages = [];
+  client[method](request, token).on("data", (message) => {
+    messages.push(message);
+    if (!message.more) take(messages.splice(0));
+  }).on("error", (error) => {
     if (error.code !== grpc.status.UNAVAILABLE && error.code !== grpc.status.RESOURCE_EXHAUSTED) fail(error.message);
     console.log("trying again:", error.details);
     setTimeout(keepOpen, 1000, client, method, request, take);
   });
 }
 
-const [command, name, port] = process.argv.slice(2);
+// Reads a list in pages, so that it may have any length. `take` gets all pages.
+function list(client, method, request, take, pages = []) {
+  call(client, method, { ...request, paged: true }, (page) => {
+    pages.push(page);
+    if (page.next) list(client, method, { ...request, after: page.next }, take, pages);
+    else take(pages);
+  });
+}
 
-function show({ instances }) {
-  console.log(`${name}:`, ...instances.map(({ node, service }) => `${service.address || node.address}:${service.port}`));
+const [command, name, port] = process.argv.slice(2);
+const healthy = { service: name, passingOnly: true, withoutCheckOutputs: true };
+
+function show(messages) {
+  const instances = messages.flatMap((message) => message.instances);
+  console.log([`${name}:`, ...instances.map(({ node, service }) => `${service.address || node.address}:${service.port}`)].join(" "));
 }
 
 if (command === "register" && port) {
   const service = { id: `${name}-${port}`, name, port: Number(port) };
   call(connect(v1.AgentService), "RegisterService", { service }, (answer) => console.log("registered", answer.serviceId));
 } else if (command === "find" && name) {
-  call(connect(v1.CatalogService), "ListServiceInstances", { service: name, passingOnly: true }, show);
+  list(connect(v1.CatalogService), "ListServiceInstances", healthy, show);
 } else if (command === "watch" && name) {
-  keepOpen(connect(v1.CatalogService), "WatchServiceInstances", { service: name, passingOnly: true }, show);
+  keepOpen(connect(v1.CatalogService), "WatchServiceInstances", { ...healthy, inParts: true }, show);
 } else if (command === "key" && name) {
   // A key is bytes. Without Buffer.from, the library would read the text as Base64.
-  keepOpen(connect(v1.KeyValueService), "WatchKeys", { key: Buffer.from(name) }, ({ changed }) => {
+  keepOpen(connect(v1.KeyValueService), "WatchKeys", { key: Buffer.from(name) }, ([{ changed }]) => {
     console.log(changed.length ? `${name} = ${changed[0].value}` : `${name} does not exist`);
   });
 } else {

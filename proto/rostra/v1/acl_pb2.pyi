@@ -1013,6 +1013,12 @@ class ListAdmittedNodesRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     HEADER_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Header."""
@@ -1021,10 +1027,12 @@ class ListAdmittedNodesRequest(_message.Message):
         self,
         *,
         header: _common_pb2.RequestHeader | None = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1037,6 +1045,9 @@ class ListAdmittedNodesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     NODES_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___AdmittedNode]:
         """In order of name."""
@@ -1045,10 +1056,11 @@ class ListAdmittedNodesResponse(_message.Message):
         self,
         *,
         nodes: _abc.Iterable[Global___AdmittedNode] | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["next", b"next", "nodes", b"nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -401,8 +401,11 @@ class ListLocalServicesResponse(_message.Message):
 
     SERVICES_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
+    next: _builtins.str
+    """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Service]:
         """In order of ID."""
@@ -412,10 +415,11 @@ class ListLocalServicesResponse(_message.Message):
         *,
         services: _abc.Iterable[_catalog_pb2.Service] | None = ...,
         more: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["more", b"more", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["more", b"more", "next", b"next", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -584,12 +588,15 @@ class ListLocalChecksRequest(_message.Message):
     PAGED_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     CONCERNING_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     filter: _builtins.str
     """Filter expression in Consul's grammar, with the fields of /v1/agent/checks; empty: all."""
     paged: _builtins.bool
     """Return one page. The next one is requested with "after". Unset: all, which fails if it is too large for a message."""
     after: _builtins.str
     """Only checks whose ID sorts after this; empty: from the first."""
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks. A filter still sees them. Ignored before version 0.5."""
     @_builtins.property
     def concerning(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Only the checks of services of these IDs, and of the node itself; empty: all."""
@@ -601,10 +608,11 @@ class ListLocalChecksRequest(_message.Message):
         paged: _builtins.bool = ...,
         after: _builtins.str = ...,
         concerning: _abc.Iterable[_builtins.str] | None = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "concerning", b"concerning", "filter", b"filter", "paged", b"paged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "concerning", b"concerning", "filter", b"filter", "paged", b"paged", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -618,8 +626,11 @@ class ListLocalChecksResponse(_message.Message):
 
     CHECKS_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
+    next: _builtins.str
+    """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
     @_builtins.property
     def checks(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.Check]:
         """In order of ID."""
@@ -629,10 +640,11 @@ class ListLocalChecksResponse(_message.Message):
         *,
         checks: _abc.Iterable[_catalog_pb2.Check] | None = ...,
         more: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "more", b"more"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "more", b"more", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

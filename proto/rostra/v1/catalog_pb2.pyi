@@ -1624,8 +1624,14 @@ class ListNodeCoordinatesRequest(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     TOLD_ONLY_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
     told_only: _builtins.bool
     """Only coordinates from UpdateCoordinate, without those from gossip."""
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1635,10 +1641,12 @@ class ListNodeCoordinatesRequest(_message.Message):
         *,
         header: _common_pb2.RequestHeader | None = ...,
         told_only: _builtins.bool = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "told_only", b"told_only"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "paged", b"paged", "told_only", b"told_only"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1651,6 +1659,9 @@ class ListNodeCoordinatesResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     COORDINATES_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def coordinates(self) -> _containers.RepeatedCompositeFieldContainer[_gossip_pb2.MemberCoordinate]:
         """In order of node name, without nodes that have no coordinate."""
@@ -1659,10 +1670,11 @@ class ListNodeCoordinatesResponse(_message.Message):
         self,
         *,
         coordinates: _abc.Iterable[_gossip_pb2.MemberCoordinate] | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1749,6 +1761,12 @@ class ListNodesRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     NODE_META_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1767,10 +1785,12 @@ class ListNodesRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         options: _common_pb2.ReadOptions | None = ...,
         node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_meta", b"node_meta", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "node_meta", b"node_meta", "options", b"options", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1784,6 +1804,9 @@ class ListNodesResponse(_message.Message):
 
     NODES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Node]:
         """In order of name."""
@@ -1797,10 +1820,11 @@ class ListNodesResponse(_message.Message):
         *,
         nodes: _abc.Iterable[Global___Node] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "nodes", b"nodes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1835,6 +1859,12 @@ class ListServicesRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     NODE_META_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1853,10 +1883,12 @@ class ListServicesRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         options: _common_pb2.ReadOptions | None = ...,
         node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_meta", b"node_meta", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "node_meta", b"node_meta", "options", b"options", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1870,6 +1902,9 @@ class ListServicesResponse(_message.Message):
 
     SERVICES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceSummary]:
         """In order of name."""
@@ -1883,10 +1918,11 @@ class ListServicesResponse(_message.Message):
         *,
         services: _abc.Iterable[Global___ServiceSummary] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1900,6 +1936,12 @@ class ListInventoryRequest(_message.Message):
 
     HEADER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -1913,10 +1955,12 @@ class ListInventoryRequest(_message.Message):
         *,
         header: _common_pb2.RequestHeader | None = ...,
         options: _common_pb2.ReadOptions | None = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "options", b"options", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1931,8 +1975,11 @@ class ListInventoryResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
     HIDES_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     hides: _builtins.bool
-    """Whether there are instances that the token may not see."""
+    """Whether there are instances that the token may not see. Only the first page says so."""
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def services(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceInventory]:
         """In order of name."""
@@ -1947,10 +1994,11 @@ class ListInventoryResponse(_message.Message):
         services: _abc.Iterable[Global___ServiceInventory] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
         hides: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides", b"hides", "meta", b"meta", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["hides", b"hides", "meta", b"meta", "next", b"next", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2146,10 +2194,19 @@ class ListServiceInstancesRequest(_message.Message):
     TAGS_FIELD_NUMBER: _builtins.int
     NODE_META_FIELD_NUMBER: _builtins.int
     PASSING_ONLY_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """Required."""
     passing_only: _builtins.bool
     """Only instances whose checks, and those of their node, all pass."""
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks. A filter still sees them. Ignored before version 0.5."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2175,10 +2232,13 @@ class ListServiceInstancesRequest(_message.Message):
         tags: _abc.Iterable[_builtins.str] | None = ...,
         node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         passing_only: _builtins.bool = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_meta", b"node_meta", "options", b"options", "passing_only", b"passing_only", "service", b"service", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "node_meta", b"node_meta", "options", b"options", "paged", b"paged", "passing_only", b"passing_only", "service", b"service", "tags", b"tags", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2192,6 +2252,9 @@ class ListServiceInstancesResponse(_message.Message):
 
     INSTANCES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceInstance]:
         """In order of node name, then service ID."""
@@ -2205,10 +2268,11 @@ class ListServiceInstancesResponse(_message.Message):
         *,
         instances: _abc.Iterable[Global___ServiceInstance] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "meta", b"meta", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2216,7 +2280,7 @@ Global___ListServiceInstancesResponse: _TypeAlias = ListServiceInstancesResponse
 
 @_typing.final
 class WatchServiceInstancesRequest(_message.Message):
-    """WatchServiceInstancesRequest has the fields of ListServiceInstancesRequest."""
+    """WatchServiceInstancesRequest selects instances as ListServiceInstancesRequest does."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2246,10 +2310,18 @@ class WatchServiceInstancesRequest(_message.Message):
     TAGS_FIELD_NUMBER: _builtins.int
     NODE_META_FIELD_NUMBER: _builtins.int
     PASSING_ONLY_FIELD_NUMBER: _builtins.int
+    IN_PARTS_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     service: _builtins.str
     """Required."""
     passing_only: _builtins.bool
     """Only instances whose checks, and those of their node, all pass."""
+    in_parts: _builtins.bool
+    """Send a long list in several messages: see "more". Unset: one message, and UNIMPLEMENTED if the list takes more than 4 MiB.
+    Ignored before version 0.5.
+    """
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks, and send nothing if only they change. A filter still sees them. Ignored before version 0.5."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2275,10 +2347,12 @@ class WatchServiceInstancesRequest(_message.Message):
         tags: _abc.Iterable[_builtins.str] | None = ...,
         node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         passing_only: _builtins.bool = ...,
+        in_parts: _builtins.bool = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node_meta", b"node_meta", "options", b"options", "passing_only", b"passing_only", "service", b"service", "tags", b"tags"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "in_parts", b"in_parts", "node_meta", b"node_meta", "options", b"options", "passing_only", b"passing_only", "service", b"service", "tags", b"tags", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2286,15 +2360,20 @@ Global___WatchServiceInstancesRequest: _TypeAlias = WatchServiceInstancesRequest
 
 @_typing.final
 class WatchServiceInstancesResponse(_message.Message):
-    """WatchServiceInstancesResponse replaces the list of the message before it. A client that reads slowly skips lists, but gets the last one."""
+    """WatchServiceInstancesResponse is a list, or a part of one. It replaces the list before it. A client that reads slowly skips lists, but
+    gets the last one.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     INSTANCES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    more: _builtins.bool
+    """With "in_parts": whether the next message is another part of the same list. Use the list only when it is complete."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[Global___ServiceInstance]:
-        """In order of node name, then service ID. If they take more than 1 MiB, the stream ends with UNIMPLEMENTED."""
+        """In order of node name, then service ID."""
 
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:
@@ -2305,10 +2384,11 @@ class WatchServiceInstancesResponse(_message.Message):
         *,
         instances: _abc.Iterable[Global___ServiceInstance] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        more: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["instances", b"instances", "meta", b"meta", "more", b"more"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2323,8 +2403,17 @@ class ListNodeServicesRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Name or ID; required."""
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks. A filter still sees them. Ignored before version 0.5."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2339,10 +2428,13 @@ class ListNodeServicesRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         options: _common_pb2.ReadOptions | None = ...,
         node: _builtins.str = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node", b"node", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "node", b"node", "options", b"options", "paged", b"paged", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2350,7 +2442,7 @@ Global___ListNodeServicesRequest: _TypeAlias = ListNodeServicesRequest  # noqa: 
 
 @_typing.final
 class ListNodeServicesResponse(_message.Message):
-    """ListNodeServicesResponse has the node with its services and checks."""
+    """ListNodeServicesResponse has the node with its services and checks. Each page has the node; the services come before the checks."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2358,6 +2450,9 @@ class ListNodeServicesResponse(_message.Message):
     SERVICES_FIELD_NUMBER: _builtins.int
     CHECKS_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def node(self) -> Global___Node:
         """Absent if there is no such node."""
@@ -2381,10 +2476,11 @@ class ListNodeServicesResponse(_message.Message):
         services: _abc.Iterable[Global___Service] | None = ...,
         checks: _abc.Iterable[Global___Check] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "node", b"node"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "meta", b"meta", "node", b"node", "services", b"services"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "meta", b"meta", "next", b"next", "node", b"node", "services", b"services"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2422,12 +2518,21 @@ class ListChecksRequest(_message.Message):
     SERVICE_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
     NODE_META_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     """Of this node."""
     service: _builtins.str
     """Of this service's instances."""
     state: Global___HealthStatus.ValueType
     """In this state; unspecified: in any state."""
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks. A filter still sees them. Ignored before version 0.5."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, trace."""
@@ -2449,10 +2554,13 @@ class ListChecksRequest(_message.Message):
         service: _builtins.str = ...,
         state: Global___HealthStatus.ValueType = ...,
         node_meta: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node", b"node", "options", b"options", "scope", b"scope", "service", b"service", "state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "node", b"node", "node_meta", b"node_meta", "options", b"options", "scope", b"scope", "service", b"service", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "node", b"node", "node_meta", b"node_meta", "options", b"options", "paged", b"paged", "scope", b"scope", "service", b"service", "state", b"state", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_scope: _TypeAlias = _typing.Literal["node", "service", "state"]  # noqa: Y015
     _WhichOneofArgType_scope: _TypeAlias = _typing.Literal["scope", b"scope"]  # noqa: Y015
@@ -2468,6 +2576,9 @@ class ListChecksResponse(_message.Message):
 
     CHECKS_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def checks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Check]:
         """In order of node name, then check ID."""
@@ -2481,10 +2592,11 @@ class ListChecksResponse(_message.Message):
         *,
         checks: _abc.Iterable[Global___Check] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "meta", b"meta"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["checks", b"checks", "meta", b"meta", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

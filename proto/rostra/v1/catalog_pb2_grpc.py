@@ -32,7 +32,8 @@ if _version_not_supported:
 
 class CatalogServiceStub(object):
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     def __init__(self, channel):
@@ -150,7 +151,8 @@ class CatalogServiceStub(object):
 
 class CatalogServiceServicer(object):
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     def Register(self, request, context):
@@ -423,7 +425,8 @@ def add_CatalogServiceServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class CatalogService(object):
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     @staticmethod

@@ -28,7 +28,8 @@ GRPC_VERSION: str
 
 class CatalogServiceStub:
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     @_typing.overload
@@ -91,7 +92,8 @@ class CatalogServiceStub:
 @_typing.type_check_only
 class CatalogServiceAsyncStub(CatalogServiceStub):
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     def __init__(self, channel: _aio.Channel) -> None: ...
@@ -150,7 +152,8 @@ class CatalogServiceAsyncStub(CatalogServiceStub):
 
 class CatalogServiceServicer(metaclass=_abc_1.ABCMeta):
     """CatalogService reads and writes the catalog. It is public (port 8502). A read of something that does not exist gives an empty list. A
-    refused write changes nothing, and its error names the field.
+    refused write changes nothing, and its error names the field. A list that takes more than 4 MiB needs pages ("paged"). Each page is read
+    when it is asked for. An entry that is in the list all the time is in exactly one page.
     """
 
     @_abc_1.abstractmethod

@@ -390,10 +390,13 @@ class ListMembersResponse(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     SETTLED_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     settled: _builtins.bool
     """Whether the list is complete (see PoolStatus)."""
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
+    next: _builtins.str
+    """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___Member]:
         """In order of name."""
@@ -404,10 +407,11 @@ class ListMembersResponse(_message.Message):
         members: _abc.Iterable[Global___Member] | None = ...,
         settled: _builtins.bool = ...,
         more: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "more", b"more", "settled", b"settled"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["members", b"members", "more", b"more", "next", b"next", "settled", b"settled"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1381,8 +1385,11 @@ class ListCoordinatesResponse(_message.Message):
 
     COORDINATES_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     """With "paged": whether there are more after the last of these."""
+    next: _builtins.str
+    """With "paged": "after" for the next page. Empty: this is the last one. Agents before version 0.5 set only "more"."""
     @_builtins.property
     def coordinates(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberCoordinate]:
         """In order of member name, without members that have no coordinate."""
@@ -1392,10 +1399,11 @@ class ListCoordinatesResponse(_message.Message):
         *,
         coordinates: _abc.Iterable[Global___MemberCoordinate] | None = ...,
         more: _builtins.bool = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "more", b"more"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["coordinates", b"coordinates", "more", b"more", "next", b"next"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

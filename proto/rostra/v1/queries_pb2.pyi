@@ -419,8 +419,14 @@ class ListQueriesRequest(_message.Message):
     HEADER_FIELD_NUMBER: _builtins.int
     OPTIONS_FIELD_NUMBER: _builtins.int
     ID_FIELD_NUMBER: _builtins.int
+    PAGED_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     """Only the query with this ID; empty: all."""
+    paged: _builtins.bool
+    """Return one page. Unset: all, which fails if it is too large for a message. A server before version 0.5 always returns all."""
+    after: _builtins.str
+    """For a further page: "next" of the page before."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -435,10 +441,12 @@ class ListQueriesRequest(_message.Message):
         header: _common_pb2.RequestHeader | None = ...,
         options: _common_pb2.ReadOptions | None = ...,
         id: _builtins.str = ...,
+        paged: _builtins.bool = ...,
+        after: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "id", b"id", "options", b"options"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "header", b"header", "id", b"id", "options", b"options", "paged", b"paged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -452,6 +460,9 @@ class ListQueriesResponse(_message.Message):
 
     QUERIES_FIELD_NUMBER: _builtins.int
     META_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    next: _builtins.str
+    """With "paged": where the next page begins. Empty: this is the last one."""
     @_builtins.property
     def queries(self) -> _containers.RepeatedCompositeFieldContainer[Global___PreparedQuery]:
         """In order of ID."""
@@ -465,10 +476,11 @@ class ListQueriesResponse(_message.Message):
         *,
         queries: _abc.Iterable[Global___PreparedQuery] | None = ...,
         meta: _common_pb2.ReadMeta | None = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "queries", b"queries"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta", "next", b"next", "queries", b"queries"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -488,6 +500,7 @@ class ExecuteQueryRequest(_message.Message):
     AGENT_FIELD_NUMBER: _builtins.int
     CLIENT_FIELD_NUMBER: _builtins.int
     FORWARDED_FIELD_NUMBER: _builtins.int
+    WITHOUT_CHECK_OUTPUTS_FIELD_NUMBER: _builtins.int
     query: _builtins.str
     """ID or name."""
     limit: _builtins.int
@@ -498,6 +511,8 @@ class ExecuteQueryRequest(_message.Message):
     """The agent that was asked, for "_agent"."""
     client: _builtins.str
     """Address of the client, for "_ip"."""
+    without_check_outputs: _builtins.bool
+    """Leave out the outputs of checks. Ignored before version 0.5."""
     @_builtins.property
     def header(self) -> _common_pb2.RequestHeader:
         """Datacenter, deadline, trace."""
@@ -523,10 +538,11 @@ class ExecuteQueryRequest(_message.Message):
         agent: _builtins.str = ...,
         client: _builtins.str = ...,
         forwarded: Global___PreparedQuery | None = ...,
+        without_check_outputs: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["forwarded", b"forwarded", "header", b"header", "options", b"options"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent", b"agent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "query", b"query"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["agent", b"agent", "client", b"client", "forwarded", b"forwarded", "header", b"header", "limit", b"limit", "near", b"near", "options", b"options", "query", b"query", "without_check_outputs", b"without_check_outputs"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -557,7 +573,7 @@ class ExecuteQueryResponse(_message.Message):
     """Whether the nearest instances come first. Otherwise their order is random."""
     @_builtins.property
     def instances(self) -> _containers.RepeatedCompositeFieldContainer[_catalog_pb2.ServiceInstance]:
-        """Healthy instances: in random order, or the nearest first."""
+        """Healthy instances: in random order, or the nearest first. UNIMPLEMENTED if they take more than 4 MiB: then set "limit"."""
 
     @_builtins.property
     def meta(self) -> _common_pb2.ReadMeta:

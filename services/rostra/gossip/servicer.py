@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.identity import Identity
 from rostra.common.model.members import MAX_MISSING, Member, MemberChange, MemberChangeKind, MemberStatus
-from rostra.common.model.proto import coordinates_to_proto
+from rostra.common.model.proto import coordinate_to_proto
 from rostra.common.role_clients.gossip import KeyAction
 from rostra.common.rpc.hello import make_hello
 from rostra.common.rpc.pages import first_page
@@ -159,8 +159,10 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
         after, only = request.after, request.name
         members = sorted((each for each in pool.members() if each.name > after and only in ("", each.name)), key=lambda each: each.name)
         found = (member_to_proto(member) for member in members if request.status in (0, _STATUS[member.status]))
-        page, more = first_page(found, paged=request.paged)
-        return gossip_pb2.ListMembersResponse(members=page, settled=self._gossip.is_settled(name), more=more)
+        answer = gossip_pb2.ListMembersResponse(settled=self._gossip.is_settled(name))
+        answer.next = first_page(answer.members, found, lambda member: member.name, paged=request.paged)
+        answer.more = bool(answer.next)
+        return answer
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:
         name, pool = self._pool(request.pool)
@@ -293,9 +295,13 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
         _, pool = self._pool(request.pool)
         after, only = request.after, request.name
-        wanted = {name: each for name, each in pool.coordinates().items() if name > after and only in ("", name)}
-        page, more = first_page(coordinates_to_proto(wanted), paged=request.paged)
-        return gossip_pb2.ListCoordinatesResponse(coordinates=page, more=more)
+        coordinates = pool.coordinates()
+        names = sorted(name for name in coordinates if name > after and only in ("", name))
+        found = (gossip_pb2.MemberCoordinate(name=name, coordinate=coordinate_to_proto(coordinates[name])) for name in names)
+        answer = gossip_pb2.ListCoordinatesResponse()
+        answer.next = first_page(answer.coordinates, found, lambda each: each.name, paged=request.paged)
+        answer.more = bool(answer.next)
+        return answer
 
     async def _kept(self, pool: GossipPool) -> KeptKeys | None:
         """None: the keys are changed by gossip."""

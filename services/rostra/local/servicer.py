@@ -145,8 +145,10 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
             for service in guard.visible_services(self._asked(request.service_id))
             if service.id > request.after and request.service_name in ("", service.name) and (wanted is None or wanted(service))
         )
-        page, more = first_page(services, paged=request.paged)
-        return agent_pb2.ListLocalServicesResponse(services=page, more=more)
+        answer = agent_pb2.ListLocalServicesResponse()
+        answer.next = first_page(answer.services, services, lambda service: service.id, paged=request.paged)
+        answer.more = bool(answer.next)
+        return answer
 
     def _asked(self, service_id: str) -> Iterable[Service]:
         """Returns one registered service, or all if ``service_id`` is empty. A load balancer may ask for one service very often, which must
@@ -201,12 +203,16 @@ class AgentServicer(agent_pb2_grpc.AgentServiceServicer):
         wanted = compile_filter(request.filter, CHECK) if request.filter else None
         guard = await self._guard()
         checks = (
-            check_to_proto(replace(check, definition=_shown(check.definition)))
+            check_to_proto(
+                replace(check, definition=_shown(check.definition), output="" if request.without_check_outputs else check.output)
+            )
             for check in self._asked_checks(guard, request.concerning)
             if check.check_id > request.after and (wanted is None or wanted(check))
         )
-        page, more = first_page(checks, paged=request.paged)
-        return agent_pb2.ListLocalChecksResponse(checks=page, more=more)
+        answer = agent_pb2.ListLocalChecksResponse()
+        answer.next = first_page(answer.checks, checks, lambda check: check.check_id, paged=request.paged)
+        answer.more = bool(answer.next)
+        return answer
 
     def _asked_checks(self, guard: Guard, concerning: Sequence[str]) -> Iterable[Check]:
         """Returns all visible checks, or those ``concerning`` services. They include the checks of the node for all who may read these

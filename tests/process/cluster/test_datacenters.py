@@ -10,6 +10,7 @@ import pytest
 
 from tests.support.waiting import eventually
 
+from ..test_grpc_lists import check_long_lists
 from .fleet import AGENTS, FORMS, Fleet, Node
 
 pytestmark = [pytest.mark.process, pytest.mark.timeout(240), pytest.mark.interop("consul", "dig", "curl")]
@@ -66,6 +67,10 @@ def test_the_wan_pool_shows_the_servers_of_both(joined: tuple[Fleet, Fleet]) -> 
             ("dc2-s1.dc2", "alive", "server", "dc2"),
         ]
         assert [line.split()[0] for line in fleet.servers[0].cli("members", "-wan").splitlines()[1:]] == ["dc1-s1.dc1", "dc2-s1.dc2"]
+
+
+def test_long_grpc_lists_of_the_other_datacenter_pass_a_client_agent(joined: tuple[Fleet, Fleet]) -> None:
+    check_long_lists(joined[1].servers[0], joined[0].nodes["c1"], "dc2")
 
 
 def test_the_datacenters_are_listed_with_the_own_one_first(joined: tuple[Fleet, Fleet], asker: Node) -> None:

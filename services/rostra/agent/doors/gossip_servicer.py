@@ -43,7 +43,8 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             page = await _ask(self._role.ListMembers, request, context)
             visible = [member for member in page.members if _sees(caller, member.name)]
             if visible or not page.more:
-                return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more)
+                after = visible[-1].name if page.more else ""  # that of the role may be a hidden name
+                return gossip_pb2.ListMembersResponse(members=visible, settled=page.settled, more=page.more, next=after)
             request = gossip_pb2.ListMembersRequest(pool=request.pool, status=request.status, paged=True, after=page.members[-1].name)
 
     async def ListCoordinates(self, request: gossip_pb2.ListCoordinatesRequest, context: Any) -> gossip_pb2.ListCoordinatesResponse:
@@ -52,7 +53,7 @@ class PublicGossip(gossip_pb2_grpc.GossipServiceServicer):
             page = await _ask(self._role.ListCoordinates, request, context)
             visible = [each for each in page.coordinates if _sees(caller, each.name)]
             if visible or not page.more:
-                return gossip_pb2.ListCoordinatesResponse(coordinates=visible, more=page.more)
+                return gossip_pb2.ListCoordinatesResponse(coordinates=visible, more=page.more, next=visible[-1].name if page.more else "")
             request = gossip_pb2.ListCoordinatesRequest(pool=request.pool, paged=True, after=page.coordinates[-1].name)
 
     async def WatchMembers(self, request: gossip_pb2.WatchMembersRequest, context: Any) -> AsyncIterator[gossip_pb2.WatchMembersResponse]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,13 +15,10 @@ from rostra.common.filters import compile_filter
 from rostra.common.filters.access import ACCESS
 from rostra.common.model.access import AccessKind, AccessRecord, BindingRule, Link, Policy, Role, Token
 from rostra.common.model.proto_access import access_record_to_proto
-from rostra.common.rpc.pages import PAGE_BYTES
+from rostra.common.rpc.pages import CHUNK, RAISED_BYTES, Page, entries_behind
 from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest
 from rostra.v1 import acl_pb2
-
-CHUNK: Final = 16
-"""Records between two checks of the clock."""
 
 Test = Callable[[AccessRecord], bool]
 
@@ -71,23 +67,19 @@ async def list_page(
     secrets: bool = False,
 ) -> tuple[Sequence[acl_pb2.AclRecord], str]:
     """The records behind the key ``after``, in order of key, tokens with their secrets only with ``secrets``. ``show`` blanks what the
-    caller may not see. With ``paged``, only as many as fit into a page, and the last key if there may be more."""
+    caller may not see. With ``paged``, only as many as fit into a page, and the last key if there are more."""
     table: AccessTable[AccessRecord] = tables.by_kind[kind]
-    page: list[acl_pb2.AclRecord] = []
-    size, time_slice = 0, await begin_request()
     built_in = read_only.unstored(tables) if kind is AccessKind.POLICY else None
-    while chunk := _behind(table, after, built_in):
-        for after, stored in chunk:
-            record = show(shown(tables, stored))
-            if not test(record):
-                continue
-            page.append(access_record_to_proto(replace(record, secret_id="") if isinstance(record, Token) and not secrets else record))
-            size += page[-1].ByteSize()
-            if paged and size >= PAGE_BYTES:
-                return page, after
-        if time_slice.is_over():
-            await time_slice.next()
-    return page, ""
+
+    def listed(stored: AccessRecord) -> acl_pb2.AclRecord | None:
+        if not test(record := show(shown(tables, stored))):
+            return None
+        return access_record_to_proto(replace(record, secret_id="") if isinstance(record, Token) and not secrets else record)
+
+    records: list[acl_pb2.AclRecord] = []
+    page = Page(paged=paged, max_bytes=RAISED_BYTES)
+    await page.fill(records, entries_behind(lambda key: _behind(table, key, built_in), after), listed, await begin_request())
+    return records, page.next
 
 
 def _behind(table: AccessTable[AccessRecord], after: str, built_in: Policy | None) -> Sequence[tuple[str, AccessRecord]]:

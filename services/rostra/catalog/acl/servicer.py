@@ -71,7 +71,7 @@ from rostra.common.model.topics import ACCESS_TOPIC, Topic
 from rostra.common.role_clients.calls import answer_of
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.rpc.hold_time import HOLD_S
-from rostra.common.rpc.time_slices import in_slices
+from rostra.common.rpc.pages import RAISED_BYTES, Page
 from rostra.errors import BadRequest, Conflict, NotFound, PermissionDenied
 from rostra.v1 import acl_pb2, acl_pb2_grpc, common_pb2
 
@@ -185,8 +185,11 @@ class AclServicer(Servicer, acl_pb2_grpc.AclServiceServicer):
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def ListAdmittedNodes(self, request: acl_pb2.ListAdmittedNodesRequest, context: Any) -> acl_pb2.ListAdmittedNodesResponse:
         await self._require(Level.READ, request.header)
-        listed = await (await self._fresh_members(request.header)).listed()
-        return acl_pb2.ListAdmittedNodesResponse(nodes=[acl_pb2.AdmittedNode(**asdict(each)) async for each in in_slices(listed)])
+        listed = (await self._fresh_members(request.header)).listed(request.after)
+        answer, page = acl_pb2.ListAdmittedNodesResponse(), Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        await page.fill(answer.nodes, listed, lambda node: acl_pb2.AdmittedNode(**asdict(node)))
+        answer.next = page.next
+        return answer
 
     @in_any_datacenter(acl_pb2_grpc.AclServiceStub)
     async def RemoveAdmittedNode(self, request: acl_pb2.RemoveAdmittedNodeRequest, context: Any) -> acl_pb2.RemoveAdmittedNodeResponse:

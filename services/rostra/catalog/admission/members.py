@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from typing import NoReturn
 
@@ -23,7 +24,6 @@ from rostra.common.model.catalog import CONSUL_SERVICE, Deregistration
 from rostra.common.model.members import MemberStatus
 from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
 from rostra.common.role_clients.gossip import GossipClient
-from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import Conflict, NotFound, NotLeader, RostraError
 
 log = logging.getLogger("rostra.catalog")
@@ -38,10 +38,11 @@ class Members:
         self._consensus = consensus
         self._gossip = gossip
 
-    async def listed(self) -> list[AdmittedNode]:
-        """In order of name."""
-        names = sorted(self._store.access.tokens.members)
-        return [self._shown(record) async for name in in_slices(names) if (record := self._store.access.member(name)) is not None]
+    def listed(self, after: str) -> Iterator[tuple[str, AdmittedNode]]:
+        """The nodes behind the folded name ``after`` with their folded names, in order."""
+        for name in sorted(name for name in self._store.access.tokens.members if name > after):
+            if (record := self._store.access.member(name)) is not None:
+                yield name, self._shown(record)
 
     async def remove(self, name: str, *, revokes: bool, author: Author) -> NodeRemoval:
         """Each step may be repeated. The record goes after Raft and the invitation, because the machine could return through either."""

@@ -1,7 +1,8 @@
 """Nodes, services and checks for clients.
 
 ``servicer``               CatalogService: one call for each read or write
-``reads``                  the answers to single reads; pure
+``lists``                  the answers of its lists, whole or in pages; ``reads`` has their entries, pure
+``instances``              the instances that a request selects, and their watch
 ``inventory``              counts over all instances; pure
 ``wan_keys``               gossip keys of the WAN pool, for client agents
 ``registration_servicer``  RegistrationService: programs without an agent; their records are in ``programs``, pure

@@ -1,15 +1,23 @@
-"""The answers to single reads: filtered lists in order of name."""
+"""The entries of the lists of single reads, in order of key. Pure."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import chain, groupby, islice, takewhile
+from typing import Final, TypeVar
 
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.store import Store, fold
-from rostra.catalog.store.topic_types import checks_in
-from rostra.common.model.catalog import Check, HealthStatus, Node, ServiceInstance, ServiceSummary
+from rostra.catalog.store.store import Store, fold, without_coordinate
+from rostra.catalog.store.tables import Changing, Key, Table
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.topics import Topic
+from rostra.common.rpc.pages import CHUNK, entries_behind, parts_of
+
+FEW_INSTANCES: Final = 2000
+"""So many instances are read in one step, which takes about as long as the copies of a large catalog's tables."""
+
+R = TypeVar("R", bound=Changing)
 
 
 def last_change(state: CatalogState, topics: Iterable[Topic]) -> int:
@@ -22,62 +30,113 @@ def find_node(store: Store, name_or_id: str) -> Node | None:
     return store.nodes.get(fold(name_or_id)) or store.node_with_id(name_or_id)
 
 
-def nodes(store: Store, node_meta: Mapping[str, str]) -> list[Node]:
-    """Nodes that have all of these pairs in their metadata."""
-    return [node for node in store.nodes if has_meta(node, node_meta)]
+def has_meta(node: Node | None, wanted: Mapping[str, str]) -> bool:
+    """Whether the node exists, and has all of these pairs in its metadata."""
+    return node is not None and all(node.meta.get(key) == value for key, value in wanted.items())
 
 
-def services(store: Store, node_meta: Mapping[str, str], sees: Callable[[Node], bool]) -> Sequence[ServiceSummary]:
-    """Service names with all tags in use. With ``node_meta``, only those on nodes with that metadata for which ``sees`` is true."""
-    if not node_meta:
-        return store.summaries()
-    counts: Counter[str] = Counter()
-    tags: dict[str, set[str]] = {}
-    for node in filter(sees, nodes(store, node_meta)):
-        for service in store.services_on(fold(node.name)):
-            counts[service.name] += 1
-            tags.setdefault(service.name, set()).update(service.tags)
-    return [ServiceSummary(name, tuple(sorted(tags[name])), counts[name]) for name in sorted(counts)]
+class Entries:
+    """The entries for one answer, with their keys. The store may change while they are read, in slices. All names are folded.
+
+    A whole list is captured at the call, so it is that of one moment. A page is read from the live store, from the key in ``after`` on:
+    a capture for each page would make the work quadratic. ``store`` returns the present store, which a restore replaces.
+    """
+
+    def __init__(self, store: Callable[[], Store], *, paged: bool = False, after: str = "") -> None:
+        self._store = store
+        self._after = after
+        self._is_whole = not paged and not after
+
+    def of_table(self, table: Callable[[Store], Table[str, R]]) -> Iterator[tuple[str, R]]:
+        """The records of a table whose keys are names or IDs."""
+        if self._is_whole:
+            return table(self._store()).capture()
+        return entries_behind(lambda key: table(self._store()).behind(key, CHUNK), self._after)
+
+    def service_names(self) -> Iterator[str]:
+        """The service names in each spelling. They are always read from the live store."""
+        after = self._after
+        while names := list(islice(self._store().name_uses.irange(after, inclusive=(False, True)), CHUNK)):
+            yield from names
+            after = names[-1]
+
+    def instances(self, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
+        if self._is_whole:
+            return _captured_instances(self._store(), service)
+        node, service_id = parts_of(self._after, 2)
+        return self.live_instances(service, (node, service_id))
+
+    def live_instances(self, service: str, after: Key = ("", "")) -> Iterator[tuple[Key, ServiceInstance]]:
+        keys = self._store().instance_keys(service)
+        for key in keys[bisect_right(keys, after) :]:
+            if (instance := self._store().instance(key)) is not None and fold(instance.service.name) == service:
+                yield key, instance
+
+    def services_on(self, node: str, after: str) -> Iterator[tuple[Key, Service]]:
+        """The services on the node, behind the ID ``after``."""
+        if self._is_whole:
+            return (((node, fold(service.id)), service) for service in self._store().services_on(node))
+        return _on_node(lambda: self._store().services, node, after)
+
+    def checks_on(self, node: str, after: str) -> Iterator[tuple[Key, Check]]:
+        """The checks on the node, behind the ID ``after``."""
+        if self._is_whole:
+            return _with_keys(self._store().checks_on(node))
+        return _on_node(lambda: self._store().checks, node, after)
+
+    def checks_in(self, status: HealthStatus | None) -> Iterator[tuple[Key, Check | None]]:
+        """The checks in that state; None: in any."""
+        if self._is_whole:
+            return self._store().checks.capture() if status is None else _with_keys(self._store().checks_in(status))
+        node, check_id = parts_of(self._after, 2)
+        checks = entries_behind(lambda key: self._store().checks.behind(key, CHUNK), (node, check_id))
+        return ((key, check if status in (None, check.status) else None) for key, check in checks)
+
+    def checks_of_service(self, service: str) -> Iterator[tuple[tuple[str, ...], Check | None]]:
+        """The checks of the service's instances, without those of their nodes."""
+        after = parts_of(self._after, 3)
+        if self._is_whole:
+            return _own_checks(self.instances(service), after)
+        key = (after[0], after[1])
+        begun = self._store().instance(key)  # the page before may have ended within its checks
+        first = [(key, begun)] if begun is not None and fold(begun.service.name) == service else []
+        return _own_checks(chain(first, self.live_instances(service, key)), after)
 
 
-def instances(
-    store: Store, service: str, *, tags: Iterable[str], node_meta: Mapping[str, str], passing_only: bool
-) -> list[ServiceInstance]:
-    """Instances that have all of the tags (compared without case), on nodes with that metadata."""
-    wanted = {fold(tag) for tag in tags}
-    return [
-        instance
-        for instance in store.instances(fold(service))
-        if wanted <= {fold(tag) for tag in instance.service.tags}
-        and has_meta(instance.node, node_meta)
-        and not (passing_only and instance.status is not HealthStatus.PASSING)
-    ]
+def _captured_instances(store: Store, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
+    keys = store.instance_keys(service)
+    if len(keys) <= FEW_INSTANCES:
+        return zip(keys, store.instances(service), strict=True)
+    nodes, services, checks, check_keys = (
+        dict(store.nodes.items()),
+        store.services.all_of(keys),
+        dict(store.checks.items()),
+        store.checks.keys(),
+    )
+
+    def join() -> Iterator[tuple[Key, ServiceInstance]]:
+        for name, on_node in groupby(zip(keys, services, strict=True), key=lambda entry: entry[0][0]):
+            node, owned = without_coordinate(nodes[name]), dict[str, list[Check]]()
+            assert node is not None
+            for key in check_keys[bisect_left(check_keys, (name, "")) : bisect_left(check_keys, (f"{name}\0", ""))]:
+                owned.setdefault(fold(checks[key].service_id), []).append(checks[key])
+            for key, each in on_node:
+                yield key, ServiceInstance(node, each, (*owned.get("", ()), *owned.get(key[1], ())))
+
+    return join()
 
 
-def checks_of_node(store: Store, node: str) -> list[Check]:
-    """All checks on the node of that name."""
-    return store.checks_on(fold(node))
+def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:
+    return takewhile(lambda entry: entry[0][0] == node, entries_behind(lambda key: table().behind(key, CHUNK), (node, after)))
 
 
-def checks_of_service(store: Store, service: str, node_meta: Mapping[str, str]) -> list[Check]:
-    """The checks of the service's instances, without those of their nodes."""
-    return [
-        check
-        for instance in store.instances(fold(service))
-        if has_meta(instance.node, node_meta)
-        for check in instance.checks
-        if check.service_id
-    ]
+def _with_keys(checks: Iterable[Check]) -> Iterator[tuple[Key, Check]]:
+    return (((fold(check.node), fold(check.check_id)), check) for check in checks)
 
 
-def checks_in_state(store: Store, state: str, node_meta: Mapping[str, str]) -> list[Check]:
-    """Checks in that state ("any" for all) on nodes with that metadata."""
-    found = checks_in(store, state)
-    if not node_meta:
-        return list(found)
-    return [check for check in found if (node := store.nodes.get(fold(check.node))) is not None and has_meta(node, node_meta)]
-
-
-def has_meta(node: Node, wanted: Mapping[str, str]) -> bool:
-    """Whether the node has all of these pairs in its metadata."""
-    return all(node.meta.get(key) == value for key, value in wanted.items())
+def _own_checks(instances: Iterable[tuple[Key, ServiceInstance]], after: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...], Check | None]]:
+    for owner, instance in instances:
+        yield owner, None  # an instance without checks takes time too
+        for check in instance.checks:
+            if check.service_id and (key := (*owner, fold(check.check_id))) > after:
+                yield key, check

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
-from typing import Any, Final, TypeAlias, TypeVar
+from collections.abc import AsyncIterator, Callable, Sequence
+from typing import Any, Final
 
 from rostra.catalog.cluster.autopilot import Autopilot
 from rostra.catalog.core.results import CommandOutcome
 from rostra.catalog.discovery import reads as queries
-from rostra.catalog.discovery.inventory import MESH_KINDS, Inventory, count_usage
+from rostra.catalog.discovery.instances import InstancesRequest, InstanceWatch
+from rostra.catalog.discovery.inventory import MESH_KINDS, count_usage
+from rostra.catalog.discovery.lists import CatalogLists
 from rostra.catalog.discovery.wan_keys import mirror_key_change
 from rostra.catalog.serving.agreement import ServerAgreement
 from rostra.catalog.serving.audit import Change
@@ -19,30 +21,23 @@ from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.store.store import fold
-from rostra.catalog.store.visibility import CATALOG, sees_check, sees_node, sees_service, visible_set
+from rostra.catalog.store.visibility import CATALOG, visible_set
 from rostra.common.access.caller import Caller
 from rostra.common.access.levels import Level, Resource
 from rostra.common.access.operations import GossipOperation
 from rostra.common.filters import CHECK, SERVICE, SUMMARY, Predicate, Schema, compile_filter, schemas_of
 from rostra.common.filters.events import check_event
-from rostra.common.model.catalog import Service, ServiceInstance, ServiceSummary
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.events import encode_event
 from rostra.common.model.proto import (
     autopilot_change_from_proto,
     autopilot_state_to_proto,
-    check_to_proto,
     consistency_from_proto,
     coordinate_update_from_proto,
-    coordinates_to_proto,
     deregistration_from_proto,
     event_from_proto,
-    instance_to_proto,
-    node_to_proto,
     registration_from_proto,
-    service_to_proto,
     status_from_proto,
-    summary_to_proto,
 )
 from rostra.common.model.topics import ANY_CHECKS, NODES, SERVICES, SERVICES_WITH_INSTANCES, Topic, TopicKind
 from rostra.common.role_clients.catalog import CatalogClient
@@ -51,12 +46,9 @@ from rostra.common.role_clients.gossip import GossipClient, KeyAction
 from rostra.common.rpc.hold_time import HOLD_S
 from rostra.common.rpc.time_slices import begin_request, in_slices
 from rostra.common.telemetry.dns_names import warn_about_dns_names
-from rostra.errors import BadRequest, Unsupported
+from rostra.errors import BadRequest
 from rostra.v1 import catalog_pb2, catalog_pb2_grpc, common_pb2, gossip_pb2
 from rostra.v1.catalog_pb2_grpc import CatalogServiceStub
-
-MAX_ANSWER_BYTES: Final = (1 << 20) - 1024
-"""A message has at most 1 MiB. Clients that need more use CatalogStreamService.Watch."""
 
 ASK_LEADER_S: Final = 2.0
 MAX_MEMBER_CHARACTERS: Final = 1024
@@ -65,9 +57,6 @@ _OF_KEYS: Final = {
     GossipOperation.USE_KEY: Change("use", "gossip key"),
     GossipOperation.REMOVE_KEY: Change("remove", "gossip key"),
 }
-
-Record = TypeVar("Record")
-InstancesRequest: TypeAlias = catalog_pb2.ListServiceInstancesRequest | catalog_pb2.WatchServiceInstancesRequest
 
 
 class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
@@ -82,6 +71,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         self._gossip = gossip
         self._autopilot = autopilot
         self._schemas = schemas_of(parts.datacenters.own)
+        self._lists = CatalogLists(lambda: self._state.store)
 
     @in_any_datacenter(CatalogServiceStub)
     async def Register(self, request: catalog_pb2.RegisterRequest, context: Any) -> catalog_pb2.RegisterResponse:
@@ -174,10 +164,8 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         self, request: catalog_pb2.ListNodeCoordinatesRequest, context: Any
     ) -> catalog_pb2.ListNodeCoordinatesResponse:
         caller = await self._reads.caller(request.header, Consistency.STALE)
-        told = {node.name: node.coordinate for node in self._state.store.nodes if node.coordinate is not None}
-        coordinates = told if request.told_only else {**told, **await self.datacenters.node_coordinates()}
-        visible = {node: coordinate for node, coordinate in coordinates.items() if sees_node(caller, node)}
-        return catalog_pb2.ListNodeCoordinatesResponse(coordinates=coordinates_to_proto(visible))
+        of_members = {} if request.told_only else await self.datacenters.node_coordinates()
+        return await self._lists.coordinates(request, caller, of_members)
 
     @in_any_datacenter(CatalogServiceStub)
     async def FireEvent(self, request: catalog_pb2.FireEventRequest, context: Any) -> catalog_pb2.FireEventResponse:
@@ -193,22 +181,14 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     async def ListNodes(self, request: catalog_pb2.ListNodesRequest, context: Any) -> catalog_pb2.ListNodesResponse:
         wanted = _wanted(request.options, self._schemas.node)
         meta, caller = await self._read(request.header, request.options, lambda: (NODES,))
-        found = queries.nodes(self._state.store, request.node_meta)
-        return catalog_pb2.ListNodesResponse(
-            nodes=await _messages(found, node_to_proto, lambda node: sees_node(caller, node.name), wanted), meta=meta
-        )
+        return await self._lists.nodes(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListServices(self, request: catalog_pb2.ListServicesRequest, context: Any) -> catalog_pb2.ListServicesResponse:
         wanted = _wanted(request.options, SUMMARY)
         topics = (SERVICES, NODES) if request.node_meta else (SERVICES,)
         meta, caller = await self._read(request.header, request.options, lambda: topics)
-        found = queries.services(self._state.store, request.node_meta, lambda node: sees_node(caller, node.name))
-
-        def sees(summary: ServiceSummary) -> bool:
-            return caller.allows(Resource.SERVICE, Level.READ, summary.name)
-
-        return catalog_pb2.ListServicesResponse(services=await _messages(found, summary_to_proto, sees, wanted), meta=meta)
+        return await self._lists.services(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListServiceInstances(
@@ -216,7 +196,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
     ) -> catalog_pb2.ListServiceInstancesResponse:
         topic, wanted = _service_topic(request), _wanted(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (topic,))
-        return catalog_pb2.ListServiceInstancesResponse(instances=await self._instances(request, caller, wanted), meta=meta)
+        return await self._lists.instances(request, meta, caller, wanted)
 
     @stream_in_any_datacenter(CatalogServiceStub)
     async def WatchServiceInstances(
@@ -225,7 +205,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
         topic, wanted = _service_topic(request), _wanted(request.options, self._schemas.instance)
         consistency = consistency_from_proto(request.options.consistency)
         await self._reads.wait(consistency, timeout_s(request.header))
-        more, read_at, sent = asyncio.Event(), None, None
+        more, read_at, watch = asyncio.Event(), None, InstanceWatch(request, wanted)
         async with self._reads.waking(more, topic):
             while await more.wait():
                 more.clear()
@@ -235,23 +215,11 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
                 if (version := (index, visible_set(caller, CATALOG))) == read_at:
                     continue  # every login wakes every watch
                 read_at, meta = version, self._reads.meta(index, consistency)
-                if (instances := await self._instances(request, caller, wanted)) != sent:
-                    sent = instances
-                    yield catalog_pb2.WatchServiceInstancesResponse(instances=instances, meta=meta)
-
-    async def _instances(self, request: InstancesRequest, caller: Caller, wanted: Predicate | None) -> list[catalog_pb2.ServiceInstance]:
-        found = queries.instances(
-            self._state.store,
-            request.service,
-            tags=request.tags,
-            node_meta=request.node_meta,
-            passing_only=request.passing_only,
-        )
-
-        def sees(instance: ServiceInstance) -> bool:
-            return sees_service(caller, instance.node.name, instance.service.name)
-
-        return await _messages(found, instance_to_proto, sees, wanted)
+                if await watch.update(self._state.store, caller):
+                    async for part in watch.parts(meta):
+                        yield part
+                        if part.more:
+                            await self._access.caller()  # a slow client may take minutes, and its token may be deleted meanwhile
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListNodeServices(self, request: catalog_pb2.ListNodeServicesRequest, context: Any) -> catalog_pb2.ListNodeServicesResponse:
@@ -264,21 +232,7 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             return (Topic(TopicKind.NODE, fold(request.node if node is None else node.name)),)
 
         meta, caller = await self._read(request.header, request.options, topics)
-        store = self._state.store
-        node = queries.find_node(store, request.node)
-        if node is None or not sees_node(caller, node.name):
-            return catalog_pb2.ListNodeServicesResponse(meta=meta)
-        services, checks = store.services_on(fold(node.name)), store.checks_on(fold(node.name))
-
-        def sees(service: Service) -> bool:
-            return caller.allows(Resource.SERVICE, Level.READ, service.name)
-
-        return catalog_pb2.ListNodeServicesResponse(
-            node=node_to_proto(node),
-            services=await _messages(services, service_to_proto, sees, wanted),
-            checks=await _messages(checks, check_to_proto, lambda check: sees_check(caller, check)),
-            meta=meta,
-        )
+        return await self._lists.node_services(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListChecks(self, request: catalog_pb2.ListChecksRequest, context: Any) -> catalog_pb2.ListChecksResponse:
@@ -294,32 +248,13 @@ class CatalogServicer(Servicer, catalog_pb2_grpc.CatalogServiceServicer):
             case _:
                 raise BadRequest("a node, a service or a state is required", field="scope")
         meta, caller = await self._read(request.header, request.options, lambda: topics)
-        store, name = self._state.store, topics[0].name
-        if topics[0].kind is TopicKind.SERVICE:
-            found = queries.checks_of_service(store, name, request.node_meta)
-        elif topics[0].kind is TopicKind.CHECKS:
-            found = queries.checks_in_state(store, name, request.node_meta)
-        else:
-            node = store.nodes.get(name)
-            found = queries.checks_of_node(store, name) if node is not None and queries.has_meta(node, request.node_meta) else []
-        checks = await _messages(found, check_to_proto, lambda check: sees_check(caller, check), wanted)
-        return catalog_pb2.ListChecksResponse(checks=checks, meta=meta)
+        return await self._lists.checks(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def ListInventory(self, request: catalog_pb2.ListInventoryRequest, context: Any) -> catalog_pb2.ListInventoryResponse:
         wanted = _wanted(request.options, self._schemas.instance)
         meta, caller = await self._read(request.header, request.options, lambda: (SERVICES_WITH_INSTANCES, NODES, ANY_CHECKS))
-        store, found, hides = self._state.store, dict[str, Inventory](), False
-        async for key in in_slices(store.services.keys(), await begin_request()):
-            if (instance := store.instance(key)) is None:
-                continue
-            service = instance.service
-            if not sees_service(caller, instance.node.name, service.name):
-                hides = True
-            elif wanted is None or wanted(instance):
-                (found.get(service.name) or found.setdefault(service.name, Inventory(service))).add(instance)
-        services = await _messages((found[name] for name in sorted(found)), Inventory.to_proto, lambda _: True)
-        return catalog_pb2.ListInventoryResponse(services=services, meta=meta, hides=hides)
+        return await self._lists.inventory(request, meta, caller, wanted)
 
     @in_any_datacenter(CatalogServiceStub)
     async def GetUsage(self, request: catalog_pb2.GetUsageRequest, context: Any) -> catalog_pb2.GetUsageResponse:
@@ -362,21 +297,3 @@ def _service_topic(request: InstancesRequest) -> Topic:
 def _wanted(options: common_pb2.ReadOptions, schema: Schema) -> Predicate | None:
     """The compiled filter expression; None if the caller wants all records. Raises ``BadRequest`` for an invalid expression."""
     return compile_filter(options.filter, schema) if options.filter else None
-
-
-async def _messages(
-    records: Iterable[Record], convert: Callable[[Record], Any], sees: Callable[[Record], bool], wanted: Predicate | None = None
-) -> list[Any]:
-    """Converts the wanted records to messages, in slices. Records are immutable, so the state may change between two slices. ``sees`` comes
-    before ``wanted``, or a filter expression could tell what hidden records have."""
-    messages: list[Any] = []
-    size = 0
-    async for record in in_slices(list(records), await begin_request()):
-        if not sees(record) or (wanted is not None and not wanted(record)):
-            continue
-        message = convert(record)
-        size += message.ByteSize() + 4
-        if size > MAX_ANSWER_BYTES:
-            raise Unsupported(f"the answer takes more than {MAX_ANSWER_BYTES} bytes: narrow it, or use CatalogStreamService.Watch")
-        messages.append(message)
-    return messages

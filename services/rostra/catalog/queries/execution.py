@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 from grpc import aio
 from msgspec.structs import replace
 
+from rostra.catalog.discovery.instances import instance_message
 from rostra.catalog.queries.results import origin, selects, sort_by_distance
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.store.store import Store, fold
@@ -20,21 +22,19 @@ from rostra.catalog.store.visibility import sees_service
 from rostra.common.access.caller import Caller
 from rostra.common.model.catalog import ServiceInstance
 from rostra.common.model.coordinates import Coordinate
-from rostra.common.model.proto import instance_to_proto
 from rostra.common.model.proto_queries import query_to_proto
 from rostra.common.model.queries import PreparedQuery, QueryFailover
 from rostra.common.role_clients.calls import request_header
 from rostra.common.rpc.caller import TOKEN, acting_for
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
+from rostra.common.rpc.pages import Page
 from rostra.common.rpc.time_slices import in_slices
-from rostra.errors import RostraError, Unsupported
+from rostra.errors import RostraError
 from rostra.v1 import queries_pb2
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
 
 DATACENTER_S: Final = 1.0
 """How long another datacenter may take to answer."""
-MAX_ANSWER_BYTES: Final = 3 * 1024 * 1024
-"""Most bytes of instances in an answer."""
 
 
 class QueryExecution:
@@ -69,12 +69,9 @@ class QueryExecution:
         if start:
             found = sort_by_distance(found, start, await self._coordinates(store, start, found))
         messages: list[Any] = []
-        size = 0
-        async for instance in in_slices(found[: request.limit or None]):
-            messages.append(instance_to_proto(instance))
-            size += messages[-1].ByteSize() + 4
-            if size > MAX_ANSWER_BYTES:
-                raise Unsupported(f"the answer takes more than {MAX_ANSWER_BYTES} bytes: set a limit")
+        convert = partial(instance_message, without_outputs=request.without_check_outputs)
+        page = Page(paged=False, advice='set "limit" or "without_check_outputs"')  # a random order cannot be continued
+        await page.fill(messages, (("", instance) for instance in found[: request.limit or None]), convert)
         return messages, bool(start)
 
     async def _selected(self, query: PreparedQuery, caller: Caller, store: Store, limit: int) -> list[ServiceInstance]:
@@ -122,6 +119,7 @@ class QueryExecution:
                 near=request.near,
                 client=request.client,
                 forwarded=forwarded,
+                without_check_outputs=request.without_check_outputs,
             )
             try:
                 found = await self._datacenters.ask_soon(_execute, there, datacenter, DATACENTER_S)

@@ -9,6 +9,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from rostra.catalog import metrics
+from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.queries.execution import QueryExecution
 from rostra.catalog.serving.access_reads import HIDDEN
 from rostra.catalog.serving.datacenters import in_any_datacenter
@@ -24,6 +25,8 @@ from rostra.common.model.queries import PreparedQuery, RemoveQuery, SetQuery
 from rostra.common.model.query_rules import check_query_id
 from rostra.common.model.query_templates import fill_template
 from rostra.common.model.topics import QUERIES_TOPIC
+from rostra.common.rpc.pages import RAISED_BYTES, Page
+from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotFound
 from rostra.v1 import queries_pb2, queries_pb2_grpc
 from rostra.v1.queries_pb2_grpc import QueryServiceStub
@@ -67,14 +70,21 @@ class QueryServicer(Servicer, queries_pb2_grpc.QueryServiceServicer):
             return max(1, self._state.topics.of(QUERIES_TOPIC))
 
         meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: (QUERIES_TOPIC,), index)
-        caller, queries = await self._access.caller(), self._state.store.queries
+        caller, answer = await self._access.caller(), queries_pb2.ListQueriesResponse(meta=meta)
         if request.id:
-            found = [query for query in (queries.get(fold(request.id)),) if query is not None]
-            for query in found:
+            if (query := self._state.store.queries.get(fold(request.id))) is not None:
                 _require_read(query, caller)
-        else:
-            found = [query for query in queries if _is_listed(query, caller)]
-        return queries_pb2.ListQueriesResponse(queries=[query_to_proto(_shown(query, caller)) for query in found], meta=meta)
+                answer.queries.append(query_to_proto(_shown(query, caller)))
+            return answer
+
+        def listed(query: PreparedQuery) -> queries_pb2.PreparedQuery | None:
+            return query_to_proto(_shown(query, caller)) if _is_listed(query, caller) else None
+
+        found = Entries(lambda: self._state.store, paged=request.paged, after=request.after).of_table(lambda store: store.queries)
+        page = Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        await page.fill(answer.queries, found, listed, await begin_request())
+        answer.next = page.next
+        return answer
 
     @in_any_datacenter(QueryServiceStub)
     async def ExecuteQuery(self, request: queries_pb2.ExecuteQueryRequest, context: Any) -> queries_pb2.ExecuteQueryResponse:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import uuid
-from collections.abc import AsyncIterator, Awaitable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Coroutine, Iterable, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Any, Final
@@ -12,6 +12,7 @@ from typing import Any, Final
 from grpc import aio
 from msgspec.structs import replace
 
+from rostra.catalog.discovery.reads import Entries
 from rostra.catalog.serving.command_rights import check_command
 from rostra.catalog.serving.datacenters import in_any_datacenter
 from rostra.catalog.serving.key_reads import list_sessions
@@ -20,6 +21,7 @@ from rostra.catalog.serving.read_service import timeout_s
 from rostra.catalog.serving.servicer import Servicer
 from rostra.catalog.sessions.election import Candidate
 from rostra.catalog.sessions.expiry import SessionExpiry
+from rostra.catalog.store.store import fold
 from rostra.common.access.levels import Level, Resource
 from rostra.common.durations import format_go_duration, parse_duration
 from rostra.common.model.authors import client_author
@@ -29,12 +31,14 @@ from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import KeyOperation, KeyVerb
 from rostra.common.model.proto_keys import session_from_proto, session_to_proto
 from rostra.common.model.sessions import CreateSession, DestroySession, Session
-from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC, Topic
+from rostra.common.model.topics import ACCESS_TOPIC, SESSIONS_TOPIC
 from rostra.common.role_clients.calls import OneServer
 from rostra.common.role_clients.sessions import MAX_RENEWED, SessionClient
 from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches
+from rostra.common.rpc.pages import RAISED_BYTES, Page
 from rostra.common.rpc.stream_tasks import StreamTasks
+from rostra.common.rpc.time_slices import begin_request
 from rostra.errors import BadRequest, NotReady, RostraError
 from rostra.v1 import common_pb2, sessions_pb2, sessions_pb2_grpc
 
@@ -98,15 +102,24 @@ class SessionServicer(Servicer, sessions_pb2_grpc.SessionServiceServicer):
 
     @in_any_datacenter(sessions_pb2_grpc.SessionServiceStub)
     async def ListSessions(self, request: sessions_pb2.ListSessionsRequest, context: Any) -> sessions_pb2.ListSessionsResponse:
-        def find() -> tuple[int, Sequence[Session]]:
-            found = list_sessions(self._state, session_id=request.id, node=request.node)
-            return self._state.topics.of(SESSIONS_TOPIC), found
+        meta = await self._reads.wait_for_change(
+            request.options, timeout_s(request.header), lambda: (SESSIONS_TOPIC,), lambda: self._state.topics.of(SESSIONS_TOPIC)
+        )
+        caller, node = await self._access.caller(), fold(request.node)
+        found: Iterable[tuple[str, Session]]
+        if request.id or (node and not request.paged and not request.after):
+            found = ((fold(session.id), session) for session in list_sessions(self._state, session_id=request.id, node=node))
+        else:
+            found = Entries(lambda: self._state.store, paged=request.paged, after=request.after).of_table(lambda store: store.sessions)
 
-        topics: Sequence[Topic] = (SESSIONS_TOPIC,)
-        meta = await self._reads.wait_for_change(request.options, timeout_s(request.header), lambda: topics, lambda: find()[0])
-        caller = await self._access.caller()
-        visible = [session for session in find()[1] if caller.allows(Resource.SESSION, Level.READ, session.node)]
-        return sessions_pb2.ListSessionsResponse(sessions=map(session_to_proto, visible), meta=meta)
+        def shown(session: Session) -> sessions_pb2.Session | None:
+            is_listed = node in ("", fold(session.node)) and caller.allows(Resource.SESSION, Level.READ, session.node)
+            return session_to_proto(session) if is_listed else None
+
+        answer, page = sessions_pb2.ListSessionsResponse(meta=meta), Page(paged=request.paged, max_bytes=RAISED_BYTES)
+        await page.fill(answer.sessions, found, shown, await begin_request())
+        answer.next = page.next
+        return answer
 
     async def Elect(self, requests: AsyncIterator[sessions_pb2.ElectRequest], context: Any) -> AsyncIterator[sessions_pb2.ElectResponse]:
         first = await anext(aiter(requests), None)

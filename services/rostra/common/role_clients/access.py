@@ -98,8 +98,9 @@ class AccessClient(ServerClient):
 
     async def admitted_nodes(self) -> Sequence[AdmittedNode]:
         """The nodes of a cluster that admits them, in order of name."""
-        nodes = (await self._call("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest())).nodes
-        return [AdmittedNode(*(getattr(each, name) for name in AdmittedNode.__struct_fields__)) async for each in in_slices(nodes)]
+        pages = self._pages("ListAdmittedNodes", acl_pb2.ListAdmittedNodesRequest())
+        nodes = {each.name: each async for page in pages for each in page.nodes}
+        return [AdmittedNode(*(getattr(each, name) for name in AdmittedNode.__struct_fields__)) async for each in in_slices(nodes.values())]
 
     async def remove_node(self, name: str, *, revoke_invitation: bool = False) -> NodeRemoval:
         """Removes an admitted node. Raises ``NotFound``, and ``Conflict`` if the other servers would have no quorum."""

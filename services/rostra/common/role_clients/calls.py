@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 import secrets
 from abc import ABC, abstractmethod
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from functools import cache, partial
 from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar
@@ -17,6 +17,7 @@ from rostra.common.role_clients.streams import milliseconds
 from rostra.common.rpc.batches.calling import Batches, BatchStream, fits
 from rostra.common.rpc.hold_time import HOLD_S, call_limit_s
 from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.common.rpc.pages import all_pages
 from rostra.common.rpc.status import CALL_FAILURES, error_from_failure, error_from_rpc, readable
 from rostra.errors import Unavailable
 from rostra.v1 import common_pb2
@@ -117,6 +118,22 @@ class ServerClient:
             return await answer_of(self._method(channel, method)(request, timeout=limit_s))
 
         return await self._servers.ask(attempt, repeat)
+
+    async def _pages(
+        self, method: str, request: Any, repeat: Repeat = Repeat.FREELY, *, timeout_s: float = 0.0, wait_s: float = 0.0
+    ) -> AsyncIterator[Any]:
+        """``_call`` for a list: yields its pages. Only the first one blocks. A server of version 0.4 answers with the whole list, also
+        if it takes over at a later page: the caller must expect an entry twice."""
+        request.paged = True
+
+        def ask(after: str) -> Awaitable[Any]:
+            request.after = after
+            if after and wait_s:
+                request.options.wait_index = 0
+            return self._call(method, request, repeat, timeout_s=timeout_s, wait_s=0.0 if after else wait_s)
+
+        async for page in all_pages(ask):
+            yield page
 
     async def _stream(self, method: str, request: Any, *, is_often_short: bool = False) -> tuple[Any, AsyncGenerator[Any, None]]:
         """``_call`` for a read that is answered with a stream. It is repeated if the server fails before the first message. Returns that

@@ -87,7 +87,11 @@ class CatalogClient(ServerClient):
     async def list_inventory(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.ListInventoryResponse]:
         """A line for each service name. It stays a message, because it is only shown."""
         request = catalog_pb2.ListInventoryRequest(options=options_to_proto(options))
-        answer = await self._call("ListInventory", request, wait_s=blocking_s(options))
+        pages = self._pages("ListInventory", request, wait_s=blocking_s(options))
+        answer = await anext(pages)
+        async for page in pages:
+            last = answer.services[-1].name
+            answer.services.extend(each for each in page.services if each.name > last)
         return result_from(answer, answer.meta)
 
     async def get_usage(self, options: ReadOptions = DEFAULT) -> Result[catalog_pb2.GetUsageResponse]:
@@ -103,8 +107,10 @@ class CatalogClient(ServerClient):
     async def list_node_coordinates(self, timeout_s: float = 0.0, *, told_only: bool = False) -> Mapping[str, Coordinate]:
         """The coordinates of the nodes of the datacenter, by node name. ``told_only``: only those set with ``update_coordinate``."""
         request = catalog_pb2.ListNodeCoordinatesRequest(told_only=told_only)
-        answer = await self._call("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s)
-        return coordinates_from_proto(answer.coordinates)
+        found: dict[str, Coordinate] = {}
+        async for page in self._pages("ListNodeCoordinates", request, Repeat.AT_EACH_SERVER, timeout_s=timeout_s):
+            found |= coordinates_from_proto(page.coordinates)
+        return found
 
     async def get_autopilot(self, timeout_s: float = 0.0) -> AutopilotState:
         """The autopilot configuration and the health of the servers, from the leader."""

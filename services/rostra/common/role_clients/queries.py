@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import Any
 
 from msgspec import Struct
 
@@ -60,8 +61,12 @@ class QueryClient(ServerClient):
     async def list(self, options: ReadOptions = DEFAULT, *, query_id: str = "") -> Result[Sequence[PreparedQuery]]:
         """The query with that ID, or all, in order of ID. Empty if there is none."""
         request = queries_pb2.ListQueriesRequest(options=options_to_proto(options), id=query_id)
-        answer = await self._call("ListQueries", request, wait_s=blocking_s(options))
-        return result_from([query_from_proto(query) for query in answer.queries], answer.meta)
+        meta: Any = None
+        found: dict[str, PreparedQuery] = {}
+        async for page in self._pages("ListQueries", request, wait_s=blocking_s(options)):
+            meta = meta or page.meta
+            found |= {query.id: query_from_proto(query) for query in page.queries}
+        return result_from(list(found.values()), meta)
 
     async def execute(
         self,

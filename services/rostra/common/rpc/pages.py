@@ -1,43 +1,129 @@
-"""Pages of lists that may be larger than a message: both sides of the fields ``paged``, ``after`` and ``more``.
+"""Lists that may be larger than a message: both sides of the fields ``paged``, ``after`` and ``next`` (docs/design/doors.md#long-lists).
 
-The size of a page is limited in bytes, since entries have very different sizes. The list may change between two pages: each page has the
-entries of the time when it was made.
+The size of a page is limited in bytes, since entries have very different sizes. The server keeps nothing between two pages: ``next`` is the
+key of the last entry. So any server can continue, and each page has the entries of the time when it was made.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from typing import Any, Final, TypeVar
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, MutableSequence, Sequence
+from contextlib import suppress
+from typing import Any, Final, TypeAlias, TypeVar
 
+import msgspec
 from google.protobuf.message import Message
 
-from rostra.common.rpc.time_slices import TimeSlice
+from rostra.common.rpc.inprocess import MAX_ANSWER_BYTES
+from rostra.common.rpc.time_slices import TimeSlice, in_slices
+from rostra.errors import BadRequest, Unsupported
 
 PAGE_BYTES: Final = 128 * 1024
-"""A page ends after this size. An answer may have 4 MiB, so there is room for a large last entry. A page takes some milliseconds."""
+"""Most bytes of a page or part, unless it has only one entry. A page takes some milliseconds."""
+CLIENT_BYTES: Final = 4 << 20
+"""The largest message that gRPC clients take by default."""
+RAISED_BYTES: Final = MAX_ANSWER_BYTES
+"""The largest message that a door sends. Lists that version 0.4 sent up to this size keep it, for clients that have raised their limit."""
+OTHER_FIELDS_BYTES: Final = 1024
+"""The room for the other fields of an answer."""
+CHUNK: Final = 16
+"""Entries that are taken from a table at once."""
 
+ASK_FOR_PAGES: Final = 'set "paged", and ask for each further page with "after"'
+
+PageKey: TypeAlias = str | tuple[str, ...]
+K = TypeVar("K")
+R = TypeVar("R")
 M = TypeVar("M", bound=Message)
 
 
-def first_page(messages: Iterable[M], *, paged: bool) -> tuple[list[M], bool]:
-    """The messages of the first page, and whether more follow. Without ``paged``, all messages."""
-    page: list[M] = []
-    size = 0
+class Page:
+    """Fills the repeated fields of one answer. Without ``paged``, it takes all entries, or raises ``Unsupported`` with ``advice`` if they
+    need more than ``max_bytes``."""
+
+    def __init__(self, *, paged: bool, max_bytes: int = CLIENT_BYTES, advice: str = ASK_FOR_PAGES) -> None:
+        self._paged = paged
+        self._max_bytes = max_bytes
+        self._advice = advice
+        self._size = 0
+        self._last: PageKey | None = None
+        self.next = ""
+        """Where the next page begins; empty if nothing follows. It names an entry of this page, so it tells nothing of hidden ones."""
+
+    def count(self, message: Message) -> None:
+        """Counts a field that every page has."""
+        self._size += size_in_list(message)
+
+    def add(self, field: MutableSequence[M], key: PageKey, message: M) -> bool:
+        """Appends the entry to ``field``. Returns False if it belongs to the next page."""
+        self.count(message)
+        if self._paged and self._last is not None and self._size > PAGE_BYTES:
+            self.next = self._last if isinstance(self._last, str) else msgspec.json.encode(self._last).decode()
+            return False
+        if self._size > self._max_bytes - OTHER_FIELDS_BYTES:
+            size = f"takes more than {self._max_bytes >> 20} MiB"
+            if self._paged or self._last is None:
+                raise Unsupported(f'one entry {size}: set "without_check_outputs" if it has checks, or use the HTTP API')
+            raise Unsupported(f"the answer {size}: {self._advice}")
+        field.append(message)
+        self._last = key
+        return True
+
+    async def fill(
+        self,
+        field: MutableSequence[M],
+        entries: Iterable[tuple[PageKey, R | None]],
+        convert: Callable[[R], M | None],
+        time_slice: TimeSlice | None = None,
+    ) -> None:
+        """Adds entries until the page is full, in slices. They come in order of key. An entry is left out if its record is None, or if
+        ``convert`` returns None."""
+        if self.next:
+            return
+        async for key, record in in_slices(entries, time_slice):
+            message = None if record is None else convert(record)
+            if message is not None and not self.add(field, key, message):
+                return
+
+
+def first_page(field: MutableSequence[M], messages: Iterable[M], key: Callable[[M], str], *, paged: bool) -> str:
+    """Fills ``field`` in one step, for the lists that an agent has of its own node and pool. Returns ``next``."""
+    page = Page(paged=paged, max_bytes=RAISED_BYTES)
     for message in messages:
-        if paged and size >= PAGE_BYTES:
-            return page, True
-        page.append(message)
-        size += message.ByteSize()
-    return page, False
+        if not page.add(field, key(message), message):
+            break
+    return page.next
 
 
-async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str]) -> AsyncIterator[Any]:
-    """Yields the answers of ``ask(after)`` until the last page. ``last`` returns the name of the last entry of an answer."""
+def size_in_list(message: Message) -> int:
+    """The bytes of a message in a repeated field, with its tag and its length."""
+    size = message.ByteSize()
+    return 2 + size.bit_length() // 7 + size
+
+
+def entries_behind(behind: Callable[[K], Sequence[tuple[K, R]]], after: K) -> Iterator[tuple[K, R]]:
+    """All keys and records behind the key ``after``. ``behind`` returns the next few, so their table may change in between."""
+    while chunk := behind(after):
+        yield from chunk
+        after = chunk[-1][0]
+
+
+def parts_of(after: str, count: int) -> tuple[str, ...]:
+    """The key in ``after``, for a list whose keys have ``count`` parts. That of the first page sorts before all others."""
+    with suppress(msgspec.DecodeError):
+        parts = msgspec.json.decode(after, type=tuple[str, ...]) if after else ("",) * count
+        if len(parts) == count:
+            return parts
+    raise BadRequest('after must be "next" of the page before', field="after")
+
+
+async def all_pages(ask: Callable[[str], Awaitable[Any]], last: Callable[[Any], str] | None = None) -> AsyncIterator[Any]:
+    """Yields the answers of ``ask(after)`` until the last page. ``last`` is for lists in which version 0.4 sets only ``more``: it returns
+    the name of the last entry of an answer."""
     after = ""
     while True:
         answer = await ask(after)
         yield answer
-        if not answer.more:
+        after = last(answer) if last is not None and answer.more else answer.next
+        if not after:
             return
-        after = last(answer)
         await TimeSlice().next()  # a page takes some milliseconds, so other tasks must run in between

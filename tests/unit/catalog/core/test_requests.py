@@ -215,7 +215,7 @@ async def test_what_is_not_served_says_so(near: World) -> None:
 
 async def test_an_answer_that_does_not_fit_a_message_is_refused_and_says_what_to_do(near: World) -> None:
     meta = {str(number): "x" * 512 for number in range(64)}
-    for number in range(40):
+    for number in range(130):
         near.consensus.do(registration(f"n{number}", meta=meta))
-    with pytest.raises(Unsupported, match="Watch"):
+    with pytest.raises(Unsupported, match='more than 4 MiB: set "paged"'):
         await near.client.list_nodes()

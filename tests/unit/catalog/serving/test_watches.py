@@ -10,7 +10,6 @@ import grpc
 import pytest
 from grpc import aio
 
-from rostra.catalog.discovery import servicer
 from rostra.common.model.catalog import Check, Deregistration, Node, Registration, Service
 from rostra.common.rpc.caller import acting_for
 from rostra.v1.catalog_pb2 import WatchServiceInstancesRequest
@@ -85,12 +84,10 @@ async def test_the_list_follows_the_rights_and_ends_with_the_token(world: World)
     assert await status(call) is grpc.StatusCode.PERMISSION_DENIED
 
 
-async def test_a_bad_request_and_a_list_that_is_too_long_end_it(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_bad_request_ends_it(world: World) -> None:
     assert await status(watch(world, "unknown")) is grpc.StatusCode.PERMISSION_DENIED
     assert await status(watch(world, service="")) is grpc.StatusCode.INVALID_ARGUMENT
     assert await status(watch(world, options={"filter": "Nonsense == 1"})) is grpc.StatusCode.INVALID_ARGUMENT
-    monkeypatch.setattr(servicer, "MAX_ANSWER_BYTES", 10)
-    assert await status(watch(world)) is grpc.StatusCode.UNIMPLEMENTED
 
 
 async def test_watches_outlast_an_election_and_end_without_a_leader(world: World) -> None:

@@ -1,0 +1,267 @@
+"""The lists of the catalog in pages, and the watch of a service in parts."""
+
+from __future__ import annotations
+
+import asyncio
+
+import grpc
+import pytest
+from google.protobuf import message_factory
+from grpc import aio
+
+from rostra.catalog.discovery import reads
+from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.sessions import CreateSession, Session
+from rostra.common.rpc import pages, time_slices
+from rostra.common.rpc.caller import acting_for
+from rostra.common.rpc.forward import SERVICES
+from rostra.errors import Unsupported
+from rostra.v1 import catalog_pb2
+from tests.support.work import counted_lines
+
+from ..conftest import stop
+from ..guarded import MANAGEMENT, settings, start, token
+from ..helpers import set_query
+from ..serving.test_rights_in_services import delete_token
+from ..serving.test_watches import watch
+
+NAMES = ("a", "B", "c", "hidden-1", "hidden-2", 'x"/y', "Z")
+RULES = "".join(
+    f'{resource}_prefix "" {{ policy = "read" }} {resource}_prefix "hidden" {{ policy = "deny" }} '
+    for resource in ("node", "service", "session", "query")
+)
+LISTS = [
+    ("ListNodes", {}),
+    ("ListNodes", {"node_meta": {"rack": "0"}}),
+    ("ListNodes", {"options": {"filter": "Node != c"}}),
+    ("ListNodeCoordinates", {}),
+    ("ListServices", {}),
+    ("ListServices", {"node_meta": {"rack": "0"}}),
+    ("ListInventory", {}),
+    ("ListServiceInstances", {"service": "web"}),
+    ("ListServiceInstances", {"service": "WEB", "tags": ["one"]}),
+    ("ListNodeServices", {"node": "b"}),
+    ("ListChecks", {"node": "b"}),
+    ("ListChecks", {"service": "web"}),
+    ("ListChecks", {"state": "HEALTH_STATUS_UNSPECIFIED"}),
+    ("ListChecks", {"state": "HEALTH_STATUS_WARNING", "node_meta": {"rack": "0"}}),
+    ("ListSessions", {}),
+    ("ListSessions", {"node": "b"}),
+    ("ListQueries", {}),
+]
+
+
+@pytest.fixture
+async def world(tmp_path, monkeypatch):
+    world = await start(settings(tmp_path))
+    for number, name in enumerate(NAMES):
+        node = Node(name, "10.0.0.2", meta={"rack": str(number % 2)})
+        world.consensus.do(Registration(node, checks=(Check(name, "own", "own", output="text"),)))
+        for service in (Service("one", "web", tags=("one",)), Service("Two", "Web"), Service("three", name), Service("hidden", "hidden")):
+            checks = tuple(
+                Check(name, f"{each.value}-{service.id}", "check", each, output="text", service_id=service.id) for each in HealthStatus
+            )
+            world.consensus.do(Registration(node, service=service, checks=checks))
+        world.consensus.do(CoordinateUpdate(name, Coordinate()))
+        for digit in "12":
+            world.consensus.do(CreateSession(Session(f"{digit * 8}-0000-4000-8000-{number:012}", name)))
+        world.consensus.do(set_query(f"33333333-0000-4000-8000-{number:012}", f"{name[:6]}{number}" if name.isalnum() else f"q{number}"))
+    await world.role.writes.write(Deregistration("n1"))
+
+    async def of_members():
+        return {"Member": Coordinate(), "c": Coordinate(height=0.5), "hidden-member": Coordinate()}
+
+    monkeypatch.setattr(DatacenterRouter, "node_coordinates", lambda _: of_members())
+    yield world
+    await stop(world.task)
+
+
+@pytest.fixture
+def one_entry_a_page(monkeypatch):
+    monkeypatch.setattr(pages, "PAGE_BYTES", 1)
+
+
+async def ask(world, name, secret=MANAGEMENT, **fields):
+    (method,) = [each.methods_by_name[name] for each in SERVICES.values() if name in each.methods_by_name]
+    request, answer = map(message_factory.GetMessageClass, (method.input_type, method.output_type))
+    path = f"/{method.containing_service.full_name}/{name}"
+    call = world.channel.unary_unary(path, request_serializer=request.SerializeToString, response_deserializer=answer.FromString)
+    with acting_for(secret):
+        return await call(request(**fields))
+
+
+async def pages_of(world, name, secret=MANAGEMENT, after="", **fields):
+    found = [await ask(world, name, secret, paged=True, after=after, **fields)]
+    while found[-1].next:
+        found.append(await ask(world, name, secret, paged=True, after=found[-1].next, **fields))
+    return found
+
+
+def entries(*answers):
+    return [each for answer in answers for field, value in answer.ListFields() if field.is_repeated for each in value]
+
+
+def offer(node, output=""):
+    return Registration(
+        Node(node, "10.0.0.3"), service=Service("big", "big"), checks=(Check(node, "c", "c", output=output, service_id="big"),)
+    )
+
+
+async def offer_many(world, numbers):
+    for number in numbers:
+        world.consensus.do(offer(f"m{number:04}"))
+    await world.role.writes.write(Deregistration("none"))
+
+
+async def whole_list(call):
+    parts = [await call.read()]
+    while parts[-1].more:
+        parts.append(await call.read())
+    return parts
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_the_pages_are_the_whole_list_and_tell_nothing_of_hidden_entries(world):
+    limited = await token(world, RULES)
+    for secret in (MANAGEMENT, limited):
+        for name, fields in LISTS:
+            whole, found = await ask(world, name, secret, **fields), await pages_of(world, name, secret, **fields)
+            expected = entries(whole)
+            if name == "ListNodeCoordinates":
+                assert [each.name for each in expected] == sorted(each.name for each in expected)
+                expected.sort(key=lambda each: each.name.lower())
+            assert entries(*found) == expected, (name, fields)
+            assert len(found) == len(expected) > 1, (name, fields)
+            assert not whole.next
+            assert secret is MANAGEMENT or "hidden" not in "".join(map(str, found)), (name, fields)
+    assert [page.hides for page in await pages_of(world, "ListInventory", limited)][:2] == [True, False]
+    assert not (await ask(world, "ListInventory")).hides
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_an_entry_that_stays_is_in_one_page_whatever_else_changes(world):
+    await offer_many(world, (1, 3, 5))
+    first = await ask(world, "ListServiceInstances", service="big", paged=True)
+    world.consensus.do(Deregistration("m0001"))
+    await offer_many(world, (0, 4))
+    rest = await pages_of(world, "ListServiceInstances", service="big", after=first.next)
+    assert [each.node.name for each in entries(first, *rest)] == ["m0001", "m0003", "m0004", "m0005"]
+    assert rest[0].meta.index > first.meta.index
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_the_clients_of_the_gateway_read_all_pages(world):
+    with acting_for(MANAGEMENT):
+        assert (await world.client.list_inventory()).value.services == (await ask(world, "ListInventory")).services
+        assert set(await world.client.list_node_coordinates(told_only=True)) == set(NAMES)
+        assert len((await world.queries.list()).value) == len(NAMES) + 1
+
+
+async def test_a_whole_list_of_many_instances_is_that_of_one_moment(world, monkeypatch):
+    store = world.role.driver.state.store
+    monkeypatch.setattr(reads, "FEW_INSTANCES", 1)
+    before, captured = store.instances("web"), reads.Entries(lambda: store).instances("web")
+    for name in NAMES:
+        await world.role.writes.write(Deregistration(name))
+    assert [instance for _, instance in captured] == before != []
+
+
+@pytest.mark.parametrize("after", ["a", "[]", '["a", 1]', '["a", "b", "c"]'])
+async def test_a_wrong_place_is_refused_by_name(world, after):
+    with pytest.raises(aio.AioRpcError, match='after must be "next"') as refused:
+        await ask(world, "ListServiceInstances", service="web", paged=True, after=after)
+    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+
+
+async def test_outputs_are_left_out_after_the_filter_has_seen_them(world):
+    for name, fields in (
+        ("ListServiceInstances", {"service": "web", "options": {"filter": "Checks.Output == text"}}),
+        ("ListChecks", {"node": "a", "options": {"filter": "Output == text"}}),
+        ("ListNodeServices", {"node": "a"}),
+        ("ExecuteQuery", {"forwarded": {"service": {"service": "web", "ignore_check_ids": ["own", "critical-one"]}}}),
+    ):
+        full, short = await ask(world, name, **fields), await ask(world, name, without_check_outputs=True, **fields)
+        assert len(entries(full)) == len(entries(short)) > 0
+        assert ("output:" in str(full), "output:" in str(short)) == (True, False)
+
+
+def test_an_entry_that_no_page_holds_names_the_way_out():
+    with pytest.raises(Unsupported, match=r"one entry takes more than 4 MiB: .*without_check_outputs"):
+        pages.Page(paged=True).add([], "key", catalog_pb2.Check(output="x" * pages.CLIENT_BYTES))
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_a_watch_sends_each_list_in_parts_and_ends_between_them_with_its_token(world):
+    secret = await token(world, RULES)
+    call = watch(world, secret, in_parts=True)
+    parts = await whole_list(call)
+    assert entries(*parts) == entries(await ask(world, "ListServiceInstances", secret, service="web"))
+    assert len(parts) == 10
+    await world.role.writes.write(Deregistration("a"))
+    assert len(await whole_list(call)) == 8
+    call.cancel()
+    await offer_many(world, range(300))  # more parts than a stream buffers
+    call = watch(world, secret, "big", in_parts=True)
+    assert (await call.read()).more
+    await delete_token(world, secret)
+    with pytest.raises(aio.AioRpcError, match="PERMISSION_DENIED"):
+        await whole_list(call)
+
+
+async def test_a_watch_without_outputs_is_silent_if_only_an_output_changes(world):
+    await world.role.writes.write(offer("m1", "first"))
+    call = watch(world, service="big", without_check_outputs=True)
+    full = watch(world, service="big")
+    assert [(await each.read()).instances[0].checks[0].output for each in (call, full)] == ["", "first"]
+    await world.role.writes.write(offer("m1", "second"))
+    assert (await full.read()).instances[0].checks[0].output == "second"
+    await world.role.writes.write(offer("m2"))
+    assert len((await call.read()).instances) == 2
+    call.cancel()
+    full.cancel()
+
+
+@pytest.mark.usefixtures("one_entry_a_page")
+async def test_the_work_for_a_page_does_not_grow_with_the_list(world):
+    big = [
+        ("ListNodes", {}),
+        ("ListServiceInstances", {"service": "big"}),
+        ("ListChecks", {"service": "big"}),
+        ("ListChecks", {"state": "HEALTH_STATUS_CRITICAL"}),
+    ]
+
+    async def work():
+        lines = []
+        for name, fields in big:
+            after = (await pages_of(world, name, **fields))[-3].next
+            with counted_lines() as count:
+                await ask(world, name, paged=True, after=after, **fields)
+            lines.append(count())
+        return lines
+
+    await offer_many(world, range(10))
+    few = await work()
+    await offer_many(world, range(10, 300))
+    assert all(after < before + 290 for before, after in zip(few, await work(), strict=True))
+
+
+@pytest.mark.parametrize(
+    ("name", "fields"),
+    [
+        ("ListServiceInstances", {"service": "big", "tags": ["none"]}),
+        ("ListServiceInstances", {"service": "big", "tags": ["none"], "paged": True}),
+        ("ListChecks", {"service": "big", "node_meta": {"no": "ne"}, "paged": True}),
+        ("ListServices", {"node_meta": {"no": "ne"}}),
+        ("ListInventory", {"paged": True}),
+    ],
+)
+async def test_other_tasks_run_while_many_instances_give_few_entries(world, monkeypatch, name, fields):
+    await offer_many(world, range(320))
+    monkeypatch.setattr(time_slices, "SLICE_S", 0.0)
+    asked, turns = asyncio.ensure_future(ask(world, name, **fields)), 0
+    while not asked.done():
+        await asyncio.sleep(0)
+        turns += 1
+    assert len(entries(asked.result())) < 20 <= turns
