@@ -27,8 +27,7 @@ TIMEOUT_S = 10.0
 
 
 def instances(catalog: CatalogServiceStub, service: str) -> Iterator[ServiceInstance]:
-    """Reads the list in pages, so that it may have any length."""
-    request = ListServiceInstancesRequest(service=service, paged=True)
+    request = ListServiceInstancesRequest(service=service, paged=True)  # in pages, the list may have any length
     while True:
         page = catalog.ListServiceInstances(request, timeout=TIMEOUT_S)
         yield from page.instances
