@@ -63,20 +63,23 @@ async def prepare(side: Side) -> None:
 
 @asynccontextmanager
 async def watchers(side: Side, door: Door) -> AsyncIterator[None]:
-    """The blocking queries of the mix."""
-    traffic, starting, tasks = side.traffic(), asyncio.Semaphore(CONNECTIONS), []
+    """The blocking queries of the mix. At the end, a change of each watched name answers them. Closing their connections is not enough:
+    Consul keeps such queries for minutes, and the writes of later rounds would pay for their answers."""
+    traffic, starting, ending = side.traffic(), asyncio.Semaphore(CONNECTIONS), asyncio.Event()
+    services, keys = watched()
     async with asyncio.TaskGroup() as group:
-        for read, numbers in zip((traffic.health, traffic.read_key), watched(), strict=True):
+        for read, numbers in zip((traffic.health, traffic.read_key), (services, keys), strict=True):
             for number in numbers:
                 token = traffic.draw(data.TOKENS // data.TEAMS) * data.TEAMS + number % data.TEAMS
                 after = partial(lambda read, number, token, index: read(number, f"?index={index}", token), read, number, token)
                 await starting.acquire()
-                tasks.append(group.create_task(watch(door, after, starting.release)))
+                group.create_task(watch(door, after, starting.release, ending))
         for _ in range(CONNECTIONS):  # until the last ones have their first answer
             await starting.acquire()
         yield
-        for task in tasks:
-            task.cancel()
+        ending.set()
+        writes = [traffic.change_instance(number=number) for number in set(services)] + [traffic.write_key(key) for key in set(keys)]
+        await send_all(door, iter(writes), CONNECTIONS)
 
 
 @asynccontextmanager

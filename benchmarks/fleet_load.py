@@ -174,13 +174,13 @@ async def store_all(door: Door, requests: Iterator[Http], connections: int) -> N
     await asyncio.gather(*(store() for _ in range(connections)))
 
 
-async def watch(door: Door, request_after: Callable[[int], Http], parked: Callable[[], None]) -> None:
-    """Repeats a blocking query with the index of the last answer, until cancelled."""
+async def watch(door: Door, request_after: Callable[[int], Http], parked: Callable[[], None], ending: asyncio.Event) -> None:
+    """Repeats a blocking query with the index of the last answer. Returns at the first answer after ``ending`` is set."""
     connection = await Connection.open(door)
     try:
         index = (await connection.ask(request_after(0))).log_index
         parked()
-        while True:
+        while not ending.is_set():
             index = (await connection.ask(request_after(index))).log_index
     finally:
         connection.transport.close()

@@ -82,9 +82,9 @@ class Traffic:
         wanted = f"Service.Meta.number+%3D%3D+%22{node}%22+and+Service.Port+%21%3D+{next(self._version)}"
         return self.http("GET", f"/v1/health/service/wide?filter={wanted}", b"", b'"node-%d"' % node)
 
-    def change_instance(self, name: str = "") -> Http:
+    def change_instance(self, name: str = "", number: int | None = None) -> Http:
         """Its check changes between passing and warning, so it stays in all answers."""
-        number = next(self.names.services)
+        number = next(self.names.services) if number is None else number
         node = self.rng.randrange(data.LARGE[name]) if name else self.rng.choice(data.nodes_of(number))
         check = data.check(name or data.service(number), node, self.rng.choice(("passing", "warning")))["Check"]["Check"]
         body = {"Node": f"node-{node}", "SkipNodeUpdate": True, "Check": check | {"Output": str(next(self._version))}}
@@ -107,8 +107,8 @@ class Traffic:
         team = self.draw(TEAMS)
         return self.http("GET", f"/v1/kv/team-{team:02}/?{query}", b"", data.key(data.KEYS - TEAMS + team).encode(), team=team)
 
-    def write_key(self) -> Http:
-        number = next(self.names.keys)
+    def write_key(self, number: int | None = None) -> Http:
+        number = next(self.names.keys) if number is None else number
         return self.http("PUT", f"/v1/kv/{data.key(number)}", data.value(number, next(self._version)), b"true", team=number % TEAMS)
 
     def read_in_transaction(self) -> Http:
