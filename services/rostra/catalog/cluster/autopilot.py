@@ -256,7 +256,7 @@ class Autopilot:
 
     def _servers(self, configuration: Configuration) -> list[Member]:
         known = {(member.node_name, member.node_id) for member in configuration.members}
-        servers = (member for member in self._members.ever_seen.values() if is_server(member.tags, self._datacenter))
+        servers = (member for member in self._members.servers if is_server(member.tags, self._datacenter))
         return [each for each in servers if (each.name, each.tags.get("id")) in known or self._may_join(each.name)]
 
     def _report(self, configuration: Configuration, servers: Mapping[str, Member]) -> AutopilotState:

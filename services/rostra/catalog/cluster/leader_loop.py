@@ -1,8 +1,8 @@
 """Keeps the catalog equal to the member list while this server leads (docs/architecture.md, "A member fails").
 
-A single change of a member is compared at once. Everything is compared when leadership begins, every minute, when gossip sends a whole
-list, and when a missing node is overdue. Each command is valid only in the term in which it was decided, so a former leader changes
-nothing.
+A single change of a member is compared at once. Everything is compared when leadership begins, when gossip sends a whole list, when a
+missing node is overdue, and every minute unless both sides are as they were when they last agreed. Each command is valid only in the term
+in which it was decided, so a former leader changes nothing.
 """
 
 from __future__ import annotations
@@ -73,6 +73,8 @@ class LeaderLoop:
         self._changed = asyncio.Event()
         self._awaited_part: tuple[bytes, int] | None = None
         self._awaited_since = 0.0
+        self._agreed: object = None
+        """``MemberTracker.mark`` before the last comparison of everything, if that found no difference."""
         self.refused: dict[str, str] = {}
 
     async def run(self) -> None:
@@ -149,7 +151,10 @@ class LeaderLoop:
             self._members.take_changes()
             # First, because a missing node keeps its name and its ID from other members until it is critical.
             await self._do(term, reconcile_missing(await self._missing.due()))
+            if (mark := self._members.mark(self._driver.state.store)) == self._agreed:
+                return
             changes = await self._compare(list(self._members.members.values()), dict(self._members.reaped))
+            self._agreed = None if changes else mark
             stopped = too_many_removals(self._driver.state.store, changes)
             if stopped:
                 log.error(
@@ -165,11 +170,12 @@ class LeaderLoop:
     async def _compare(self, members: Sequence[Member], reaped: dict[str, Member]) -> list[Reconciliation]:
         changes: list[Reconciliation] = []
         believes = self._members.believes
-        for first in range(0, max(1, len(members)), SLICE):
+        ended = list(reaped.items())
+        for first in range(0, max(len(members), len(ended)), SLICE):
             changes += reconcile(
                 self._driver.state.store,
                 filter(believes, members[first : first + SLICE]),
-                {name: each for name, each in reaped.items() if believes(each)} if first == 0 else {},
+                {name: each for name, each in ended[first : first + SLICE] if believes(each)},
                 datacenter=self._identity.datacenter,
                 own_name=self._identity.name,
                 settled=self._members.settled,

@@ -7,11 +7,12 @@ import contextlib
 import logging
 import random
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from rostra.catalog.store.store import fold
+from rostra.catalog.store.store import Store, fold
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind
+from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
 from rostra.common.rpc.back_off import BackOff
 from rostra.common.rpc.until_first_ends import run_until_first_ends
@@ -44,6 +45,8 @@ class MemberTracker:
         self._spellings: dict[str, set[str]] = {}
         """The names with capital letters, by folded name."""
         self._reaped: dict[str, Member] = {}
+        self._servers: list[Member] | None = None
+        """None: they must be picked out again."""
         self._dirty: set[str] = set()
         self._whole = True
         self._told = asyncio.Event()
@@ -74,9 +77,16 @@ class MemberTracker:
         return self._reaped
 
     @property
-    def ever_seen(self) -> Mapping[str, Member]:
-        """Both ``members`` and ``reaped``, each in its last known state."""
-        return {**self._reaped, **self._members}
+    def servers(self) -> Sequence[Member]:
+        """The servers among ``members`` and ``reaped``, each in its last known state."""
+        if self._servers is None:
+            self._servers = [each for each in (self._reaped | self._members).values() if each.tags.get(ROLE_TAG) == SERVER_ROLE]
+        return self._servers
+
+    def mark(self, store: Store) -> object:
+        """A value that stays equal while nothing changes that a comparison of the members with the store reads, ``believes`` included."""
+        tokens = store.access.tokens
+        return self.events, store.agents_mark, tokens.member_changes, tokens.credentials_digest
 
     def named(self, name: str) -> list[Member]:
         """The members of this name, compared without case as the catalog does."""
@@ -148,6 +158,7 @@ class MemberTracker:
                 self._listed(event.member.name)
                 self._dirty.add(event.member.name)
         self.events += 1
+        self._servers = None
         self.changed.set()
 
     def _listed(self, name: str) -> None:

@@ -20,7 +20,6 @@ from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.store.store import fold
 from rostra.common.model.catalog import Node
 from rostra.common.model.members import MAX_MISSING, Member, MemberStatus
-from rostra.common.model.topics import NODES
 from rostra.common.role_clients.gossip import GossipClient
 from rostra.common.rpc.time_slices import in_slices
 from rostra.errors import RostraError
@@ -28,8 +27,8 @@ from rostra.errors import RostraError
 log = logging.getLogger("rostra.catalog")
 
 INTERVAL_S: Final = 1.0
-TURNS_AT_REST: Final = 5
-"""The nodes are compared only every so many intervals while none is missing, and neither they nor the members change."""
+TURNS_FOR_MOVED: Final = 5
+"""While nothing changes, a node that gossip has at another address is sought once in so many intervals."""
 
 NameAndId: TypeAlias = tuple[str, str]
 
@@ -55,6 +54,7 @@ class MissingNodes:
         self._rng = rng
         self._absences: Absences[NameAndId] = Absences()
         self._missing: dict[NameAndId, Node] = {}
+        self._moved: list[Node] = []
         self._overdue: Collection[NameAndId] = ()
 
     async def run(self) -> None:
@@ -62,11 +62,13 @@ class MissingNodes:
         seen = None
         for turn in itertools.count():
             await asyncio.sleep(INTERVAL_S)
-            present = (self._members.events, self._driver.state.topics.of(NODES), turn // TURNS_AT_REST)
             if not self._members.is_current:
                 self._overdue = ()
-            elif self._missing or present != seen:
-                seen = present
+                continue
+            before, seen = seen, self._members.mark(self._driver.state.store)
+            if seen != before:
+                await self._compare()
+            if seen != before or self._missing or (self._moved and turn % TURNS_FOR_MOVED == 0):
                 try:
                     await self._look()
                 except RostraError as error:
@@ -89,15 +91,22 @@ class MissingNodes:
             return False
         return not is_critical(store, node) or not (namesakes or node.name in self._members.reaped)
 
-    async def _look(self) -> None:
-        members = self._members
-        missing, sought, failed = {}, [], []
-        async for node in in_slices(self._driver.state.store.nodes.values()):
+    async def _compare(self) -> None:
+        """Finds the missing and the moved nodes. A node with neither ``serfHealth`` nor a member can be neither, and is not visited."""
+        store = self._driver.state.store
+        missing, moved = {}, []
+        async for key in in_slices(store.agents | dict.fromkeys(map(fold, self._members.members))):
+            if (node := store.nodes.get(key)) is None:
+                continue
             if self._needs_care(node):
                 missing[node.name, node.id] = node
             elif self._is_listed_elsewhere(node):
-                sought.append(node)
-        self._missing = missing
+                moved.append(node)
+        self._missing, self._moved = missing, moved
+
+    async def _look(self) -> None:
+        members = self._members
+        sought, failed = self._moved.copy(), []
         now, leadership = asyncio.get_running_loop().time(), self._leadership.current
         self._overdue = self._absences.look(self._missing, now, has_leader=bool(leadership.leader), gossip_for_s=members.current_for_s)
         if leadership.is_leader and await self.due():

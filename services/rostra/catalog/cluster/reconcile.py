@@ -130,8 +130,7 @@ def too_many_removals(store: Store, changes: Iterable[Reconciliation]) -> int:
     removals = sum(change.kind.removes for change in changes)
     if removals <= ALWAYS_REMOVED:
         return 0
-    driven = sum((fold(node.name), fold(SERF_HEALTH)) in store.checks for node in store.nodes)
-    return removals if removals > driven // 3 else 0
+    return removals if removals > len(store.agents) // 3 else 0
 
 
 def _alive(store: Store, member: Member, datacenter: str) -> Reconciliation | None:

@@ -13,7 +13,6 @@ from typing import Final
 
 from rostra.catalog.core.state import CatalogState
 from rostra.common.model.authors import AUTHOR_LEVEL, LEADER, Author
-from rostra.common.model.catalog import SERF_HEALTH
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.errors import RostraError
 
@@ -33,7 +32,7 @@ class AuthorGate:
         state = self._state()
         if state.changes.has_authors:
             return True
-        return author is LEADER and not any((key, SERF_HEALTH.lower()) in state.store.checks for key in state.store.nodes.keys())  # noqa: SIM118
+        return author is LEADER and not state.store.agents
 
     async def run(self) -> None:
         """Runs until cancelled: asks for the level of the cluster while the applied entries do not show it."""

@@ -25,7 +25,7 @@ from rostra.catalog.store.session_table import SessionTable
 from rostra.catalog.store.standing import CHECK_PASSING
 from rostra.catalog.store.tables import Key, Table
 from rostra.catalog.store.undo import Journal, Touched
-from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.catalog import CONSUL_SERVICE, SERF_HEALTH, Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.topics import (
     ANY_CHECKS,
@@ -42,6 +42,7 @@ from rostra.common.model.topics import (
     node_service_key,
 )
 
+_SERF_HEALTH = SERF_HEALTH.lower()
 _STATE_TOPICS = {status: Topic(TopicKind.CHECKS, status.value) for status in HealthStatus}
 
 
@@ -89,6 +90,10 @@ class Store:
         self.effects: list[Effect] = []
         """What the changes since the last commit mean for people."""
         self.name_uses: SortedDict[str, NameUse] = SortedDict()
+        self.agents: dict[str, None] = {}
+        """The folded names of the nodes that have ``serfHealth``, in no particular order."""
+        self.agents_mark = object()
+        """Replaced when a node, a ``serfHealth`` or the service of a server changes. Unlike a count, it is never that of another store."""
         self._node_of_id: dict[str, str] = {}
         self._instances: KeyGroups[str] = KeyGroups()
         self._checks_of: KeyGroups[Key] = KeyGroups()
@@ -188,6 +193,7 @@ class Store:
                 for service in services:
                     self._touch(Topic(TopicKind.SERVICE, fold(service.name)), instance_key(each.name, service.id))
         self.nodes.set(key, node)
+        self.agents_mark = object()
 
     def set_coordinate(self, key: str, coordinate: Coordinate | None) -> None:
         """Sets the coordinate of an existing node. No topic shows coordinates."""
@@ -216,6 +222,8 @@ class Store:
         if before != after:
             self._instances.move(key, before, after)
         self.services.set(key, service)
+        if key[1] == CONSUL_SERVICE:
+            self.agents_mark = object()
 
     def set_check(self, key: Key, check: Check | None) -> None:
         """Stores a check of an existing node or service. None removes the check."""
@@ -237,6 +245,12 @@ class Store:
             if check is not None:
                 self._checks_in[check.status].add(key)
         self.checks.set(key, check)
+        if key[1] == _SERF_HEALTH:
+            self.agents_mark = object()
+            if check is None:
+                self.agents.pop(key[0], None)
+            else:
+                self.agents[key[0]] = None
 
     def commit(self) -> Touched:
         """Keeps all changes since the last commit, and returns what they touched. ``effects`` and ``KeyStore.commit`` return more, if they
