@@ -10,10 +10,11 @@ from collections.abc import Iterable, Iterator
 from heapq import merge
 from itertools import chain, repeat
 from operator import attrgetter
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from msgspec.structs import replace
 
+from rostra.catalog.store.history_sizes import HistorySizes
 from rostra.catalog.store.key_store import KeyChanges, KeyStore
 from rostra.catalog.store.moment import Moment
 from rostra.catalog.store.sorted_records import SortedRecords, end_of_prefix
@@ -42,9 +43,12 @@ SWEPT_CHUNKS: Final = 64
 FEW: Final = 1000
 """If more keys are removed together, they stay in their table: a record for each of 100,000 would take 0.2 s."""
 
+Tree: TypeAlias = tuple[bytes, SortedRecords[KeyValue]]
+"""A prefix, and keys that begin with it."""
+
 
 class KeyHistory:
-    """The enabled ``prefixes``, of which none begins with another, and the changes of their keys. ``size`` is what these count in bytes."""
+    """The enabled ``prefixes``, of which none begins with another, and the changes of their keys."""
 
     def __init__(self) -> None:
         self.prefixes: Table[bytes, HistoryPrefix] = Table()
@@ -56,17 +60,26 @@ class KeyHistory:
         self._dropped = b""
         """Changes up to this number count as gone. From the place ``_unswept`` on, they may still be in memory."""
         self._unswept: bytes | None = None
-        self.size = 0
-        self._sizes: dict[int, tuple[int, int]] = {}
-        """The bytes and the time of the changes with each number."""
+        self._sizes = HistorySizes()
+
+    @property
+    def size(self) -> int:
+        """What the changes count in bytes."""
+        return self._sizes.total
 
     def covering(self, key: bytes) -> HistoryPrefix | None:
         """The enabled prefix that the key begins with."""
-        return next((self.prefixes.get(name) for name in self.names if key.startswith(name)), None)
+        name = self._name_of(key)
+        return None if name is None else self.prefixes.get(name)
 
     def set_prefix(self, name: bytes, prefix: HistoryPrefix | None) -> None:
+        # A backup may have changes before their prefix. From now on, they count for it.
+        earlier = [] if name in self.prefixes else list(self.between(name, end_of_prefix(name)))
+        self._forget(earlier)
         self.prefixes.set(name, prefix)
         self.names = tuple(self.prefixes.keys())
+        for change in earlier:
+            self._count(change, _size(change))
 
     def __len__(self) -> int:
         return len(self._changes) + sum(len(gone) for gone, _, _ in self._removals)
@@ -75,7 +88,7 @@ class KeyHistory:
         """Adds or replaces a change."""
         old = self._changes.get(change.key)
         self._changes.set(change.key, change)
-        self._count(number_at(change.key), change.made, _size(change) - (0 if old is None else _size(old)))
+        self._count(change, _size(change) - (0 if old is None else _size(old)))
 
     def between(self, first: bytes, end: bytes | None) -> Iterator[PastChange]:
         """The changes of a range of keys at the time of the call, in order."""
@@ -108,12 +121,9 @@ class KeyHistory:
             raise Conflict("history is not enabled for exactly this prefix")
         elif len(self.names) == 1:  # the numbers begin anew
             self.set_prefix(name, None)
-            self._changes, self._removals, self._sizes, self._dropped, self.size = SortedRecords(), [], {}, b"", 0
+            self._changes, self._removals, self._sizes, self._dropped = SortedRecords(), [], HistorySizes(), b""
         else:
-            self.set_prefix(name, None)
-            self._forget(self.between(name, end_of_prefix(name)))
-            self._changes.remove(escaped(name), end_of_prefix(escaped(name)))
-            self._removals = [removal for removal in self._removals if not removal[0].first(name, end_of_prefix(name))]
+            self._disable(name)
 
     def concerns(self, changes: KeyChanges) -> bool:
         """False if the changes surely make no version."""
@@ -135,20 +145,15 @@ class KeyHistory:
                 self.put(PastChange(place, before, made, made.index))
                 if now is not None:
                     self._trim(key, prefix.keep)
-        for name, records in changes.removed:
-            for prefix in self.prefixes:
-                if name.startswith(prefix.prefix) or prefix.prefix.startswith(name):
-                    gone = records.copy().remove(prefix.prefix, end_of_prefix(prefix.prefix))
-                    for key in changes.records:
-                        gone.set(key, None)
-                    self._note_removal(gone, prefix.base + made.index, made)
+        if changes.removed:
+            self._note_removals(list(self._removed_together(changes)), made)
         if self.size > MAX_BYTES:
             self._drop_oldest()
         self._sweep(SWEPT_CHUNKS)
 
     def begin_anew(self, moment: Moment) -> None:
         """After a restore. The changes stay, but they do not tell what a key was at an index of this log."""
-        base = max(self._sizes, default=0)
+        base = self._sizes.newest()
         for prefix in self.prefixes.values():
             self.set_prefix(prefix.prefix, replace(prefix, complete_from=moment.index, complete_from_ns=moment.date_ns, base=base))
 
@@ -157,17 +162,55 @@ class KeyHistory:
             raise Conflict("the prefix overlaps one whose history is enabled; disable that one first")
         if len(self.names) >= MAX_PREFIXES:
             raise Conflict(f"at most {MAX_PREFIXES} prefixes can have a history")
-        base = next((prefix.base for prefix in self.prefixes), 0)
-        return HistoryPrefix(name, 0, moment.index, moment.date_ns, base, moment.index)
+        return HistoryPrefix(name, 0, moment.index, moment.date_ns, self._base(), moment.index)
 
-    def _note_removal(self, gone: SortedRecords[KeyValue], number: int, made: Stamp) -> None:
-        if len(gone) <= FEW:
-            for record in gone:
+    def _base(self) -> int:
+        return next((prefix.base for prefix in self.prefixes), 0)
+
+    def _name_of(self, key: bytes) -> bytes | None:
+        return next(filter(key.startswith, self.names), None)
+
+    def _disable(self, name: bytes) -> None:
+        end = end_of_prefix(name)
+        if self._name_of(name) != name:  # only a backup can bring a prefix within another one
+            self._forget(self.between(name, end))
+        self.set_prefix(name, None)
+        self._sizes.drop_prefix(name)
+        self._changes.remove(escaped(name), end_of_prefix(escaped(name)))
+        for gone, _, _ in self._removals:
+            gone.remove(name, end)
+        self._removals = [removal for removal in self._removals if removal[0]]
+
+    def _removed_together(self, changes: KeyChanges) -> Iterator[Tree]:
+        """The keys with a history that were removed with a prefix, and not also changed one by one."""
+        for removed, records in changes.removed:
+            for name in self.names:
+                if (removed.startswith(name) or name.startswith(removed)) and self._name_of(name) == name:
+                    first, end = max(removed, name), end_of_prefix(max(removed, name))
+                    gone = records.copy(first, end).remove(first, end)
+                    for key in changes.records:
+                        if key.startswith(first):
+                            gone.set(key, None)
+                    if gone:
+                        yield first, gone
+
+    def _note_removals(self, trees: list[Tree], made: Stamp) -> None:
+        number, count = self._base() + made.index, sum(len(gone) for _, gone in trees)
+        if count <= FEW:
+            for record in chain.from_iterable(gone for _, gone in trees):
                 self.put(_removal(record, number, made))
             return
-        size = sum([len(each.key) + len(each.value) for part in gone.parts() for each in part])
-        self._count(number, made, size + len(gone) * OVERHEAD)
-        self._removals.append((gone, number, made))
+        tables: list[SortedRecords[KeyValue]] = []
+        for prefix, gone in trees:
+            size = len(gone) * OVERHEAD
+            if count * OVERHEAD <= MAX_BYTES:  # more keys are dropped at once, whatever their sizes are
+                size += sum([len(each.key) + len(each.value) for part in gone.parts() for each in part])
+            self._sizes.add(self._name_of(prefix), number, made.time_ns, size)
+            if tables and tables[-1].first(prefix, end_of_prefix(prefix)) is None:
+                tables[-1].put_back(gone)  # each later write looks at each table
+            else:
+                tables.append(gone)
+        self._removals += [(table, number, made) for table in tables]
 
     def _trim(self, key: bytes, keep: int) -> None:
         """Drops all versions of the key but the newest ``keep``."""
@@ -187,12 +230,9 @@ class KeyHistory:
 
     def _drop_oldest(self) -> None:
         """Frees an eighth of the limit, because it looks at every change. The newest log entry stays if it fits."""
-        numbers, last, time_ns = sorted(self._sizes), 0, 0
-        for number in numbers:
-            if self.size <= (MAX_BYTES if number == numbers[-1] else MAX_BYTES - MAX_BYTES // 8):
-                break
-            last, (size, time_ns) = number, self._sizes.pop(number)
-            self.size -= size
+        newest = self._sizes.of(self._sizes.newest())
+        kept = 0 if newest > MAX_BYTES else max(newest, MAX_BYTES - MAX_BYTES // 8)
+        last, time_ns = self._sizes.drop_oldest(self.size - kept)
         self._removals = [removal for removal in self._removals if removal[1] > last]
         self._sweep(len(self._changes))  # what the last time has left
         self._dropped, self._unswept = last.to_bytes(NUMBER_BYTES), b""
@@ -209,12 +249,10 @@ class KeyHistory:
 
     def _forget(self, removed: Iterable[PastChange]) -> None:
         for change in removed:
-            self._count(number_at(change.key), change.made, -_size(change))
+            self._count(change, -_size(change))
 
-    def _count(self, number: int, made: Stamp, size: int) -> None:
-        self.size += size
-        if left := self._sizes.pop(number, (0, 0))[0] + size:
-            self._sizes[number] = left, made.time_ns
+    def _count(self, change: PastChange, size: int) -> None:
+        self._sizes.add(self._name_of(key_at(change.key)), number_at(change.key), change.made.time_ns, size)
 
 
 def _removal(record: KeyValue, number: int, made: Stamp) -> PastChange:

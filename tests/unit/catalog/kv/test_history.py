@@ -292,3 +292,35 @@ async def test_a_token_sees_and_purges_only_its_keys(tmp_path: Path) -> None:
                     await refused()
     finally:
         await stop(world.task)
+
+
+@pytest.mark.parametrize(
+    "command",
+    [HistoryChange(DISABLE, b"c/"), op("delete-tree", b""), Transaction(tuple(op("delete-tree", b"c/%d/" % each) for each in range(4)))],
+    ids=["disable", "one tree", "several trees"],
+)
+def test_no_command_takes_a_step_for_each_version(command: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    book, count = enabled(), 2000
+    book.ok(HistoryChange(ENABLE, b"d", 2))
+    for number in range(count):
+        put(book, b"c/%d/%d" % (number % 4, number), b"")
+    monkeypatch.setattr(key_history, "MAX_BYTES", count * key_history.OVERHEAD - 1)
+    monkeypatch.setattr(key_history, "SWEPT_CHUNKS", 0)
+    with counted_lines() as lines:
+        book.ok(command)
+    assert lines() < count
+    assert (book.state.store.history.size, list(book.state.store.history.capture())) == (0, [])
+
+
+def test_disabling_keeps_the_keys_of_another_prefix_that_were_removed_with_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(key_history, "FEW", 0)
+    book = enabled()
+    book.state.store.history.put(PastChange(place_of(b"d/early", 1), None, Stamp(1), 1))
+    book.ok(HistoryChange(ENABLE, b"d/", 2))
+    put(book, b"c/a", b"kept")
+    put(book, b"d/a", b"SECRET")
+    book.ok(op("delete-tree", b""))
+    book.ok(HistoryChange(DISABLE, b"d/"))
+    assert values(book, b"c/a") == [None, b"kept"]
+    assert b"SECRET" not in save(book.state)
+    assert load(save(book.state)).store.history.size == book.state.store.history.size
