@@ -15,6 +15,7 @@ import large_backup
 import large_scene
 from http_agents import Program
 from large_catalog import Size, backup_file
+from large_grpc import GrpcList
 from large_requests import READS, List, Tally, is_answered, lists, steady_requests
 from large_server import Cost, Server, fill_all
 from rows import Row, cost_row
@@ -150,7 +151,7 @@ class Large:
             server.stop()
 
 
-async def _read_list(server: Server, wanted: List) -> tuple[Cost, bool]:
+async def _read_list(server: Server, wanted: List | GrpcList) -> tuple[Cost, bool]:
     await server.until_quiet()
     async with server.measured() as cost:
         is_whole = await is_answered(server, wanted)

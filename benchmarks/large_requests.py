@@ -12,9 +12,11 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
+import grpc
 from fleet_data import http
 from fleet_load import Dns, Http, Request, WrongAnswer, send_all
 from large_catalog import FOLDERS, TEAMS, WIDE, Size, addresses_of, key_name, node_name, service_name
+from large_grpc import GrpcList, grpc_lists
 from large_server import Server
 
 LIST_S: Final = 60.0
@@ -22,7 +24,7 @@ SMALL_S: Final = 10.0
 """A list or a small request that takes longer has failed."""
 PAUSE_S: Final = 0.05
 """Between an answer and the next small request of the same kind to the same server."""
-FAILURES: Final = (WrongAnswer, OSError)
+FAILURES: Final = (WrongAnswer, OSError, grpc.RpcError)
 
 Draw = Callable[[Size, random.Random], Request]
 
@@ -35,8 +37,12 @@ class List(NamedTuple):
     at_least: int = 0
     compared: bool = False
 
+    async def items(self, server: Server) -> int:
+        answer = await server.ask(http("GET", quote(self.target, safe="/?&=:"), token=""))
+        return answer.body.count(self.text)
 
-def lists(size: Size) -> list[List]:
+
+def lists(size: Size) -> list[List | GrpcList]:
     """Each route that lists what the catalog holds. Those without a text have a page of the list, or nothing in this catalog."""
     node, team, checks = node_name(0), TEAMS[0], size.instances + size.nodes
     of_team = len(range(0, size.services, len(TEAMS)))
@@ -74,14 +80,14 @@ def lists(size: Size) -> list[List]:
         List("/v1/console/locks"),
         List("/v1/console/changes"),
         List("/v1/console/coordinates"),
+        *grpc_lists(size),
     ]
 
 
-async def is_answered(server: Server, wanted: List) -> bool:
+async def is_answered(server: Server, wanted: List | GrpcList) -> bool:
     """Reads the list, and prints why its answer is wrong."""
     try:
-        answer = await server.ask(http("GET", quote(wanted.target, safe="/?&=:"), token=""), LIST_S)
-        if (count := answer.body.count(wanted.text)) < wanted.at_least:
+        if (count := await asyncio.wait_for(wanted.items(server), LIST_S)) < wanted.at_least:
             raise WrongAnswer(f"{count} items instead of {wanted.at_least}")
     except FAILURES as error:
         print(f"{server.name} did not answer {wanted.target}: {error!r}", flush=True)

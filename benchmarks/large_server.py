@@ -118,11 +118,11 @@ class Server:
         shutil.rmtree(self._filled, ignore_errors=True)
         self._folder.rename(self._filled)
 
-    async def ask(self, request: Http, limit_s: float = LONG_S) -> Answer:
+    async def ask(self, request: Http) -> Answer:
         """Sends the request on a new connection."""
         connection = await Connection.open(self.door)
         try:
-            return await asyncio.wait_for(connection.ask(request), limit_s)
+            return await asyncio.wait_for(connection.ask(request), LONG_S)
         finally:
             connection.transport.abort()
 
