@@ -516,6 +516,7 @@ class WatchRequest(_message.Message):
     MAY_WAIT_FIELD_NUMBER: _builtins.int
     DATACENTERS_FIELD_NUMBER: _builtins.int
     BATCHES_FIELD_NUMBER: _builtins.int
+    PACKED_LAYOUT_FIELD_NUMBER: _builtins.int
     receipt: _builtins.int
     """Confirms that the client has processed the TopicSnapshot with this receipt."""
     watch_id: _builtins.int
@@ -534,6 +535,8 @@ class WatchRequest(_message.Message):
     """With Hello: the client wants WatchResponse.datacenters."""
     batches: _builtins.bool
     """With Hello: the client understands WatchResponses."""
+    packed_layout: _builtins.int
+    """With Hello: names the layout in which the client reads TopicSnapshot.packed_instances. 0: it reads only `entries`."""
     @_builtins.property
     def hello(self) -> _common_pb2.Hello:
         """Opens the stream."""
@@ -586,10 +589,11 @@ class WatchRequest(_message.Message):
         may_wait: _builtins.bool = ...,
         datacenters: _builtins.bool = ...,
         batches: _builtins.bool = ...,
+        packed_layout: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "content", b"content", "hello", b"hello", "pace", b"pace", "place", b"place", "receipt", b"receipt", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "may_wait", b"may_wait", "pace", b"pace", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["barrier", b"barrier", "batch", b"batch", "batches", b"batches", "content", b"content", "datacenters", b"datacenters", "hello", b"hello", "may_wait", b"may_wait", "pace", b"pace", "packed_layout", b"packed_layout", "place", b"place", "prompt_barriers", b"prompt_barriers", "receipt", b"receipt", "receipts", b"receipts", "subscribe", b"subscribe", "tokens", b"tokens", "unsubscribe", b"unsubscribe", "watch_id", b"watch_id"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType_content: _TypeAlias = _typing.Literal["hello", "subscribe", "unsubscribe", "barrier", "pace", "receipt", "tokens", "batch"]  # noqa: Y015
     _WhichOneofArgType_content: _TypeAlias = _typing.Literal["content", b"content"]  # noqa: Y015
@@ -1108,6 +1112,7 @@ class TopicSnapshot(_message.Message):
     LIKE_FIELD_NUMBER: _builtins.int
     RECEIPT_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
+    PACKED_INSTANCES_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """The subscription number from Subscribe."""
     index: _builtins.int
@@ -1124,6 +1129,10 @@ class TopicSnapshot(_message.Message):
     """Not 0: the client must send this back, also if it has ended the subscription. Only for a client that has said `receipts`."""
     once: _builtins.bool
     """Answers Subscribe.once: no changes follow."""
+    packed_instances: _builtins.bytes
+    """With `once`, the entries of a service may be here instead, in rostra's own encoding. Only for a client whose packed_layout is that of
+    the server.
+    """
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
         """In order of key."""
@@ -1140,10 +1149,11 @@ class TopicSnapshot(_message.Message):
         like: _builtins.int = ...,
         receipt: _builtins.int = ...,
         once: _builtins.bool = ...,
+        packed_instances: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "receipt", b"receipt", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "index", b"index", "like", b"like", "more", b"more", "once", b"once", "packed_instances", b"packed_instances", "receipt", b"receipt", "subscription", b"subscription", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

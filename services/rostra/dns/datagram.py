@@ -9,12 +9,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+from functools import partial
 from typing import Any, Final
 
 from rostra.dns import metrics
 from rostra.dns.core.wire import Transport
 from rostra.dns.rate_limit import Ruling
-from rostra.dns.responder import Needed, Responder
+from rostra.dns.responder import Responder
 
 BURST: Final = 64
 """Datagrams read in one turn of the event loop, so that other tasks get their turn during a flood."""
@@ -39,6 +40,7 @@ class DatagramDoor:
         self._loop = asyncio.get_running_loop()
         self._crowded = False
         """Whether the last read found several messages. The next message then does not count as alone either."""
+        self._responses: list[tuple[bytes, Address, Ancillary | None]] = []
         udp.setblocking(False)
         with contextlib.suppress(OSError):
             udp.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER_BYTES)
@@ -55,10 +57,8 @@ class DatagramDoor:
         self._socket.close()
 
     def _read(self) -> None:
-        """Sends the responses after the last question is answered. Sending can wake a local client, which then displaces this process
-        from the processor and its caches."""
         self._responder.freshness.update()
-        taken, source, responses = 0, None, []
+        taken, source, responses = 0, None, self._responses
         while taken < BURST:
             try:
                 if self._is_wildcard:
@@ -72,8 +72,7 @@ class DatagramDoor:
             if response := self._take(message, client, source):
                 responses.append((response, client, source))
         self._crowded = taken > 1
-        for response, client, source in responses:
-            self._send(response, client, source)
+        self._send_all()
 
     def _take(self, message: bytes, client: Address, source: Ancillary | None) -> bytes | None:
         """Returns the response, if one is due now."""
@@ -84,12 +83,21 @@ class DatagramDoor:
         outcome = responder.try_answer(message, Transport.UDP, client[0], alone=not self._crowded)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
-        responder.defer(self._later(outcome, message, client, source))
+        responder.defer(outcome, message, Transport.UDP, client[0], partial(self._send_soon, client, source))
         return None
 
-    async def _later(self, needed: Needed, message: bytes, client: Address, source: Ancillary | None) -> None:
-        response = await self._responder.finish(needed, message, Transport.UDP, client[0])
+    def _send_soon(self, client: Address, source: Ancillary | None, response: bytes | None) -> None:
+        """Sends a deferred response together with the others of this turn: one message of a server answers many questions."""
         if response is not None:
+            if not self._responses:
+                self._loop.call_soon(self._send_all)
+            self._responses.append((response, client, source))
+
+    def _send_all(self) -> None:
+        """Sending can wake a local client, which then displaces this process from the processor and its caches. So the responses leave
+        after the last question is answered."""
+        responses, self._responses = self._responses, []
+        for response, client, source in responses:
             self._send(response, client, source)
 
     def _send(self, response: bytes, client: Address, source: Ancillary | None) -> None:

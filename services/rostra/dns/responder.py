@@ -1,13 +1,18 @@
-"""Answers the messages of every transport: at once if this process has the views that the answer needs, otherwise in a task of the role."""
+"""Answers the messages of every transport: at once if this process has the records that the answer needs, or when a server has sent them.
+All other answers wait in a task of the role."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.topics import Entry, Topic
@@ -24,7 +29,7 @@ from rostra.dns.query_runner import QueryRunner
 from rostra.dns.rate_limit import RateLimit
 from rostra.dns.recursion import Recursion
 from rostra.errors import Busy, NotReady, RostraError
-from rostra.views.reader import Reader
+from rostra.views.reader import Reader, Reading
 from rostra.views.view import View
 
 REPORT_INTERVAL_S: Final = 60.0
@@ -37,7 +42,22 @@ MAX_REPORTED: Final = 4096
 Needed: TypeAlias = MissingView | MissingQuery | OutsideName | OtherDatacenter
 """What has to happen before there is a response."""
 
+Send: TypeAlias = Callable[[bytes | None], None]
+"""Takes the response to a deferred message; None if no response is due."""
+
+_TOO_OLD: Final = "no server answers, and the last answer is older than max_stale"
+
 _log = logging.getLogger("rostra.dns")
+
+
+class _Waiting(Struct, frozen=True):
+    """A deferred message."""
+
+    needed: Needed
+    message: bytes
+    transport: Transport
+    client: str
+    send: Send
 
 
 class Responder:
@@ -95,18 +115,62 @@ class Responder:
         outcome = self.try_answer(message, transport, client)
         if outcome is None or isinstance(outcome, bytes):
             return outcome
-        return await self.finish(outcome, message, transport, client)
+        return await self._finish_noted(outcome, message, transport, client, {})
 
-    def defer(self, work: Coroutine[object, object, None], done: Callable[[], None] | None = None) -> bool:
-        """Runs ``work`` as a task, then calls ``done``. Returns False, and counts the drop, if too many questions are waiting already."""
+    def defer(self, needed: Needed, message: bytes, transport: Transport, client: str, send: Send) -> bool:
+        """Gets what the answer needs, and then calls ``send`` once. Returns False, and counts the drop, if too many questions are waiting
+        already."""
         if self.tasks is None or self.pending >= self.settings.max_pending:
             metrics.BUSY.inc()
-            work.close()
             return False
         self.pending += 1
-        task = self.tasks.create_task(work, name="dns question")
-        task.add_done_callback(lambda _: self._end_task(done))
+        waiting = _Waiting(needed, message, transport, client, send)
+        if not (type(needed) is MissingView and self._ask(waiting, needed)):
+            self._start_task(waiting, {})
         return True
+
+    def _ask(self, waiting: _Waiting, missing: MissingView) -> bool:
+        """Asks the server without a task, if the answer needs only the records of one name. Returns whether it has asked."""
+        is_simple = len(missing.topics) == 1 and missing.render is None and self.freshness.answers_at_once
+        return is_simple and self._reader.ask(missing.topics[0], partial(self._told, waiting, missing))
+
+    def _told(self, waiting: _Waiting, missing: MissingView, result: Reading | RostraError | None) -> None:
+        """Answers from the records that a server has sent. An answer that needs more goes on in a task."""
+        if result is None:  # the rights of the token have changed
+            self._start_task(waiting, {})
+            return
+        message, transport, client = waiting.message, waiting.transport, waiting.client
+        self.freshness.update()
+        outcome: Outcome
+        if isinstance(result, RostraError):
+            outcome = self._fail(message, transport, _reason(result), client)
+        elif not self.freshness.is_young(result.contact):
+            outcome = self._fail(message, transport, _reason(NotReady(_TOO_OLD)), client)
+        else:
+            here = {missing.topics[0]: result.views[0]}
+            outcome = self._respond(message, transport, self._with(here), client, after=missing)
+            if not (outcome is None or isinstance(outcome, bytes)):
+                self._start_task(replace(waiting, needed=outcome), here)
+                return
+        _note(outcome, transport, client)
+        self._end(waiting, outcome)
+
+    def _start_task(self, waiting: _Waiting, here: dict[Topic, View]) -> None:
+        if self.tasks is None:
+            self._end(waiting, None)
+        else:
+            self.tasks.create_task(self._finish_in_task(waiting, here), name="dns question")
+
+    async def _finish_in_task(self, waiting: _Waiting, here: dict[Topic, View]) -> None:
+        response = None
+        try:
+            response = await self._finish_noted(waiting.needed, waiting.message, waiting.transport, waiting.client, here)
+        finally:
+            self._end(waiting, response)
+
+    def _end(self, waiting: _Waiting, response: bytes | None) -> None:
+        self.pending -= 1
+        waiting.send(response)
 
     def refuse_as_busy(self, message: bytes, transport: Transport, client: str) -> bytes | None:
         """The response to a question that ``defer`` did not take."""
@@ -114,22 +178,18 @@ class Responder:
         _note(response, transport, client)
         return response
 
-    def _end_task(self, done: Callable[[], None] | None) -> None:
-        self.pending -= 1
-        if done is not None:
-            done()
-
-    async def finish(self, outcome: Needed, message: bytes, transport: Transport, client: str) -> bytes | None:
-        """Gets what the answer needs until there is a response."""
+    async def _finish_noted(
+        self, needed: Needed, message: bytes, transport: Transport, client: str, here: dict[Topic, View]
+    ) -> bytes | None:
         try:
-            response = await self._finish(outcome, message, transport, client)
+            response = await self._finish(needed, message, transport, client, here)
         except Exception:
             response = self._answer_failure(message, transport, client)
         _note(response, transport, client)
         return response
 
-    async def _finish(self, outcome: Outcome, message: bytes, transport: Transport, client: str) -> bytes | None:
-        here: dict[Topic, View] = {}
+    async def _finish(self, outcome: Outcome, message: bytes, transport: Transport, client: str, here: dict[Topic, View]) -> bytes | None:
+        """Gets what the answer needs until there is a response. ``here`` has the views that were read for it so far."""
         found: dict[str, FoundQuery | None] = {}
         for _ in range(MAX_ROUNDS):
             match outcome:
@@ -173,7 +233,7 @@ class Responder:
             return self._fail(message, transport, _reason(error), client)
         responder.freshness.update()
         outcome = responder._respond(message, transport, responder._get_view if responder.freshness.answers_at_once else _no_view, client)
-        return await responder._finish(outcome, message, transport, client)
+        return await responder._finish(outcome, message, transport, client, {})
 
     def _respond(
         self,
@@ -185,12 +245,13 @@ class Responder:
         epoch: int = 0,
         alone: bool = True,
         found: FoundQueries = NO_QUERIES,
+        after: MissingView | None = None,
     ) -> Outcome:
         try:
             # What a query found does not depend on the contact of the views.
             recursion, cut_off = self._recursion.serves(client), self.freshness.cut_off and not found
             outcome = self.core.respond(
-                message, transport, get_view, recursion=recursion, cut_off=cut_off, epoch=epoch, alone=alone, found=found
+                message, transport, get_view, recursion=recursion, cut_off=cut_off, epoch=epoch, alone=alone, found=found, after=after
             )
         except Exception:
             return self._answer_failure(message, transport, client)
@@ -234,7 +295,7 @@ class Responder:
                 raise
             raise NotReady("the catalog has not caught up since it started") from None
         if consistency is Consistency.STALE and not self.freshness.is_young(reading.contact):
-            raise NotReady("no server answers, and the last answer is older than max_stale")
+            raise NotReady(_TOO_OLD)
         self.freshness.caught_up = True
         return reading.views
 

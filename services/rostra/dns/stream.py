@@ -158,17 +158,14 @@ class Connection(asyncio.Protocol):
             self._write(outcome)
         elif outcome is None:
             self.close()
-        elif self._responder.defer(self._later(message), self._one_less):
+        elif self._responder.defer(outcome, message, Transport.TCP, self._client, self._answered):
             self._waiting += 1
         elif (refusal := self._responder.refuse_as_busy(message, Transport.TCP, self._client)) is not None:
             self._write(refusal)
 
-    async def _later(self, message: bytes) -> None:
-        response = await self._responder.answer(message, Transport.TCP, self._client)
+    def _answered(self, response: bytes | None) -> None:
         if response is not None:
             self._write(response)
-
-    def _one_less(self) -> None:
         self._waiting -= 1
         if not self._is_scheduled:
             self._work()

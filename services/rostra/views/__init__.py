@@ -7,6 +7,7 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``activity``          whether requests use the hub, or it is idle
 ``watch_driver``      the asyncio shell of the Watch stream
 ``subscriptions``     the topics and questions on the stream, and kept answers; each fills a ``view``, this process's copy of a topic
+``answer``            what stands for a view until a name is read again; ``questions`` are the reads that wait for it without a task
 ``causes``            why no catalog serves this process, for the errors of requests
 ``barriers``          many reads share one proof of freshness; ``applied_index`` waits until a log index is applied
 ``topic_resolver``    finds the view for a name
@@ -18,6 +19,6 @@ In the order of the data, from the catalog to a reader, and back for writes:
 ``write_driver``      the asyncio shell of the Write stream; ``writes`` are the pending ones
 ``servers``           all other requests to the servers: which one is asked, how long a request is held, and whether it is repeated
 
-All modules are pure except ``hub``, ``servers``, the three drivers, ``connection``, ``token_watch``, ``callers``, ``waiting_readers`` and
-``applied_index``.
+All modules are pure except ``hub``, ``servers``, the three drivers, ``connection``, ``token_watch``, ``callers``, ``waiting_readers``,
+``questions`` and ``applied_index``.
 """

@@ -10,6 +10,7 @@ no catalog: it looks for one until cancelled. Call all methods from the event lo
 - ``peek`` is the fast path for stale reads: synchronous, no task, and no allocation except the ``Reading``. If the hub does not have a
   topic, it returns None; ``read`` gets it. The first reads of one service or node are questions to the server, or direct calls to a catalog
   in this process. All other reads subscribe to their topics.
+- ``ask`` is such a question without a task. The first answer about a name is not a view yet (``rostra.views.answer``).
 - ``read`` supports every consistency. ``barrier`` and ``peek(topics, barrier)`` are the two halves of a read, for callers that answer many
   default reads in one callback. ``barrier_at_once`` is the short way if the leader is in this process.
 - ``wait`` calls ``changed`` at first and after each change of the views. It uses no barrier. A blocking query that times out gets fresh
@@ -56,7 +57,8 @@ from rostra.views.callers import Callers, DownPolicy
 from rostra.views.connection import Connection
 from rostra.views.limits import DEFAULT_LIMITS, HubLimits
 from rostra.views.metrics import BYTES, LIVE_TOPICS, count_request
-from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading
+from rostra.views.questions import Question, Questions
+from rostra.views.reader import CatalogWriter, NearTopics, Outcome, Reading, Tell
 from rostra.views.subscriptions.subscription import Pins, TopicSubscription
 from rostra.views.topic_resolver import Found, TopicResolver
 from rostra.views.upstreams import Upstream, Upstreams
@@ -141,6 +143,7 @@ class Hub:
         self._watch_driver.on_hello, self._watch_driver.on_open = agreement.accept, agreement.follow
         self._write_driver.on_hello = agreement.check
         self._waiting_readers = WaitingReaders(self._find_views, lambda: self._watch_driver.barriers.asked_at)
+        self._questions = Questions(self._watch_driver, self._reading_of, self._go_on)
         self._written = 0
         """The highest index of a write of this process."""
         if not datacenter:
@@ -157,6 +160,7 @@ class Hub:
         try:
             await run_until_first_ends(watch=self._watch_driver.run(), write=self._write_driver.run(), sweep=self._sweep())
         finally:
+            self._questions.stop()
             self._waiting_readers.refuse(NotReady("the views have stopped"))
 
     def follow_datacenters(self, take: Callable[[Sequence[Datacenter] | None], None]) -> None:
@@ -274,6 +278,29 @@ class Hub:
         view = subscriptions.read_near(name, self._near_topics, now)
         return None if view is None else self._reading((view,), barrier)
 
+    def ask(self, topic: Topic, tell: Tell, barrier: Barrier | None = None) -> bool:
+        subscriptions, name, now = self._subscriptions, self._resolver.name_of(topic), self._loop.time()
+        if name is None or not self._watch_driver.upstream or subscriptions.history.awaited or self._questions.is_stopped:
+            return False
+        if (found := subscriptions.get(name, now)) is not None and found.loaded:
+            return False
+        since = subscriptions.position()
+        self._questions.add(Question(subscriptions.ask(name, now), barrier, tell, since, now))
+        return True
+
+    def _reading_of(self, question: Question) -> Reading | None:
+        asked, barrier = question.asked, question.barrier
+        return self._answer_since(question.since, asked, barrier) or self.peek((asked.topic,), barrier)
+
+    async def _go_on(self, question: Question) -> Reading:
+        """The rest of ``read`` for a question that is late, or whose answer is not fresh enough."""
+        topics, barrier = (question.asked.topic,), question.barrier
+        if reading := self._reading_of(question):
+            return reading
+        if barrier is None:
+            return await self._first(topics, None, question)
+        return await self._fresh(topics, barrier.consistency, asyncio.timeout_at(question.began + self._hold_s), barrier, question)
+
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         if consistency is Consistency.STALE:
             return self.peek(topics) or await self._first(topics, timeout_s)
@@ -370,11 +397,11 @@ class Hub:
     def _source(self, topic: Topic) -> TopicSubscription:
         return self._resolver.find(topic, self._loop.time())[1]
 
-    async def _first(self, topics: Sequence[Topic], timeout_s: float | None) -> Reading:
+    async def _first(self, topics: Sequence[Topic], timeout_s: float | None, question: Question | None = None) -> Reading:
         longest_s = FIRST_SNAPSHOT_S if timeout_s is None else min(timeout_s, FIRST_SNAPSHOT_S)
         if reading := await self._reloaded(topics, self._loop.time() + longest_s):
             return reading
-        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s)):
+        if (name := self._name_in(topics)) is not None and (reading := await self._ask_or_recall(name, timeout_s, question)):
             return reading
         if timeout_s is None and self.upstream and all(topic.kind in KEYS_AND_SESSIONS for topic in topics):
             longest_s = max(longest_s, self._hold_s)  # they may be large, or wait behind thousands of others
@@ -416,7 +443,9 @@ class Hub:
             source.reloads_at = None
         return self.peek(topics)
 
-    async def _fresh(self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None) -> Reading:
+    async def _fresh(
+        self, topics: Sequence[Topic], consistency: Consistency, limit: Limit, barrier: Barrier | None, question: Question | None = None
+    ) -> Reading:
         """Waits alternately for the topics to be live and for a barrier, until one barrier covers all topics."""
         with Pins() as pins:
             try:
@@ -425,11 +454,11 @@ class Hub:
                         if barrier is not None:
                             if (name := self._name_in(topics)) is None:
                                 await self._live(topics, pins)
-                            elif reading := await self._ask(name, barrier, pins):
+                            elif reading := await self._ask(name, barrier, pins, question):
                                 return reading
                             if reading := self.peek(topics, barrier):
                                 return reading
-                        barrier = await asyncio.shield(self.barrier(consistency))
+                        barrier, question = await asyncio.shield(self.barrier(consistency)), None
                         if reading := self.peek(topics, barrier):
                             return reading
             except TimeoutError:
@@ -437,25 +466,30 @@ class Hub:
                     raise NotServed(STILL_RECEIVING) from None
                 raise self._watch_driver.no_leader_error() from None
 
-    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins) -> Reading | None:
+    async def _ask(self, name: Topic, barrier: Barrier | None, pins: Pins, question: Question | None) -> Reading | None:
         """Returns the answer to a question that is sent after this call. Returns None if the topic is subscribed instead, and live, or if
-        the barrier is of another stream."""
+        the barrier is of another stream. A ``question`` that is still open is not sent again."""
         subscriptions = self._subscriptions
-        since = subscriptions.position()
-        asked = pins.add(subscriptions.ask(name, self._loop.time()))
+        if question is not None and subscriptions.is_open(question.asked):
+            since, asked = question.since, pins.add(question.asked)
+        else:
+            since, asked = subscriptions.position(), pins.add(subscriptions.ask(name, self._loop.time()))
         try:
             await self._watch_driver.live(asked)
         except asyncio.CancelledError:
             pins.remove(asked)
             subscriptions.give_up(asked)
             raise
-        is_fresh = asked.answered_at > since and (barrier is None or subscriptions.is_of_stream(barrier))
+        return self._answer_since(since, asked, barrier)
+
+    def _answer_since(self, since: int, asked: TopicSubscription, barrier: Barrier | None) -> Reading | None:
+        is_fresh = asked.answered_at > since and (barrier is None or self._subscriptions.is_of_stream(barrier))
         return self._reading((asked.view,), barrier) if is_fresh else None
 
-    async def _ask_or_recall(self, name: Topic, timeout_s: float | None) -> Reading | None:
+    async def _ask_or_recall(self, name: Topic, timeout_s: float | None, question: Question | None) -> Reading | None:
         """``_ask`` for a stale read. If no server answers, returns the kept view, or raises ``NotReady``."""
         loop, driver = self._loop, self._failover_driver
-        began = loop.time()
+        began = loop.time() if question is None else question.began
         end = began + (ASK_S if timeout_s is None else min(ASK_S, timeout_s))
 
         def is_exhausted() -> bool:
@@ -480,7 +514,7 @@ class Hub:
         if left_s() > 0:
             with Pins() as pins, contextlib.suppress(TimeoutError):
                 async with timeout_in_steps(steps_s()):
-                    reading = await self._ask(name, None, pins) or self.peek((name,))
+                    reading = await self._ask(name, None, pins, question) or self.peek((name,))
                     if reading or not self._subscriptions.history.awaited:
                         return reading
                     is_answered = True  # by a server that lags, whose answer is a kept view

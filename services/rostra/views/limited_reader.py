@@ -9,11 +9,11 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.topics import Topic
 from rostra.errors import RostraError
 from rostra.views.callers import Callers, Rights
-from rostra.views.reader import Reader, Reading
+from rostra.views.reader import Reader, Reading, Tell
 
 
 class LimitedReader:
-    """Implements ``Reader``. ``secret`` returns the token at each read. All methods but ``peek`` raise ``PermissionDenied`` if it is
+    """Implements ``Reader``. ``secret`` returns the token at each read. All methods that wait raise ``PermissionDenied`` if it is
     unknown."""
 
     def __init__(self, reader: Reader, callers: Callers, secret: Callable[[], str]) -> None:
@@ -35,6 +35,12 @@ class LimitedReader:
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         rights = self._callers.rights_now(self._secret())
         return None if rights is None else self._reader.peek(rights.see(topics))
+
+    def ask(self, topic: Topic, tell: Tell) -> bool:
+        rights = self._callers.rights_now(self._secret())
+        if rights is None:
+            return False
+        return self._reader.ask(rights.see((topic,))[0], lambda outcome: tell(outcome if rights.is_current else None))
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         """Reads again if the rights have changed meanwhile."""

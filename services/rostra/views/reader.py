@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import NamedTuple, Protocol, TypeAlias
+from typing import Protocol, TypeAlias
+
+from msgspec import Struct
 
 from rostra.common.model.changes import Command
 from rostra.common.model.consistency import Consistency, Contact
@@ -16,7 +18,7 @@ from rostra.views.barriers import Barrier
 from rostra.views.view import View
 
 
-class Reading(NamedTuple):
+class Reading(Struct, frozen=True):
     """The result of a read: one view for each topic, in the order of the request. When the reading was made, the views were at least as
     fresh as requested.
 
@@ -26,6 +28,10 @@ class Reading(NamedTuple):
     views: tuple[View, ...]
     contact: Contact
     consistency: Consistency
+
+
+Tell: TypeAlias = Callable[[Reading | RostraError | None], None]
+"""Takes what ``Reader.read`` would return or raise. None: call ``read``, because the rights of the token have changed."""
 
 
 class Reader(Protocol):
@@ -48,6 +54,11 @@ class Reader(Protocol):
 
     def peek(self, topics: Sequence[Topic]) -> Reading | None:
         """Returns the current views at once, without a check of their freshness; None if this process does not have one of them."""
+        ...
+
+    def ask(self, topic: Topic, tell: Tell) -> bool:
+        """A stale ``read`` of one service or node without a task, after ``peek`` has returned None. Calls ``tell`` once, in a later
+        callback of the event loop. Returns False, and does nothing, if the caller has to use ``read``."""
         ...
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
@@ -77,6 +88,10 @@ class BarrierReader(Reader, Protocol):
 
     def peek(self, topics: Sequence[Topic], barrier: Barrier | None = None) -> Reading | None:
         """Returns the views if ``barrier``, which was reached, covers them all. Otherwise returns None; call ``read`` then."""
+        ...
+
+    def ask(self, topic: Topic, tell: Tell, barrier: Barrier | None = None) -> bool:
+        """With a ``barrier`` that was reached, the reading is as fresh as that."""
         ...
 
 

@@ -13,7 +13,7 @@ import itertools
 from bisect import bisect_left, insort
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cached_property
-from typing import Any, Final, TypeVar, cast
+from typing import Any, ClassVar, Final, TypeVar, cast
 
 from rostra.common.model.topics import Entry, Topic, Value, weight
 
@@ -25,7 +25,8 @@ SHORT_NAME: Final = 256
 
 T = TypeVar("T")
 
-_LOADS: Final = itertools.count(1)
+LOADS: Final = itertools.count(1)
+"""The source of ``View.loads``."""
 
 
 class _Content:
@@ -73,6 +74,9 @@ class View:
 
     __slots__ = ("__weakref__", "_content", "_listeners", "hides", "history", "index", "loads", "topic")
 
+    lasts: ClassVar[bool] = True
+    """False for a first answer (``rostra.views.answer``), which caches nothing."""
+
     def __init__(self, topic: Topic) -> None:
         self.topic = topic
         self.index = 0
@@ -112,7 +116,7 @@ class View:
             content.values = [entry.value for entry in self.entries() if entry.value is not None]
         return content.values
 
-    def frozen(self) -> FrozenView:
+    def frozen(self) -> View:
         """Returns a copy of the current state, which can be read in slices while this view changes."""
         return FrozenView(self)
 
@@ -199,7 +203,7 @@ class View:
     def _load(self, history: str, index: int, content: _Content) -> bool:
         if history == self.history and index < self.index:
             return False
-        self.history, self.index, self.loads = history, index, next(_LOADS)
+        self.history, self.index, self.loads = history, index, next(LOADS)
         self._take(content)
         self.announce()
         return True
@@ -222,7 +226,7 @@ def name_bytes(topic: Topic) -> int:
 
 def size_of(views: Iterable[View]) -> int:
     """About how many bytes of memory the entries of the views take. Shared entries count once."""
-    return sum(content.size for content in {view._content for view in views})
+    return sum({id(view._content if view.lasts else view.entries()): view.size for view in views}.values())
 
 
 class FrozenView(View):

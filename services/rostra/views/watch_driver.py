@@ -203,19 +203,30 @@ class WatchDriver:
     async def live(self, subscription: TopicSubscription) -> None:
         """Waits until a topic is live on a stream, or its question is answered. The caller has pinned the topic.
         Raises the server's error if the server refuses it."""
+        future = self.coming(subscription)
+        try:
+            await future
+        finally:
+            self.forget_coming(subscription, future)
+
+    def coming(self, subscription: TopicSubscription) -> asyncio.Future[None]:
+        """``live`` as a future. A caller that ceases to wait for it must call ``forget_coming``."""
         self.need()
         self._to_send.set()
         if self._stopped:
             raise NotReady("the views have stopped")
+        future = self._loop.create_future()
         if subscription.live_at is None:
-            future, waiting = self._loop.create_future(), self._coming.setdefault(subscription, set())
-            waiting.add(future)
-            try:
-                await future
-            finally:
-                waiting.discard(future)
-                if not waiting and self._coming.get(subscription) is waiting:
-                    del self._coming[subscription]
+            self._coming.setdefault(subscription, set()).add(future)
+        else:
+            future.set_result(None)
+        return future
+
+    def forget_coming(self, subscription: TopicSubscription, future: asyncio.Future[None]) -> None:
+        if (waiting := self._coming.get(subscription)) is not None:
+            waiting.discard(future)
+            if not waiting:
+                del self._coming[subscription]
 
     def _probe(self) -> None:
         """Sends a barrier for no request."""

@@ -18,7 +18,7 @@ from rostra.dns.core.settings import DnsSettings
 from rostra.dns.core.view_reader import MissingView
 from rostra.dns.core.wire import Transport
 from rostra.errors import NoLeader, NotReady
-from rostra.views.reader import Reading
+from rostra.views.reader import Reading, Tell
 from rostra.views.view import View
 
 PASSING, WARNING, CRITICAL = HealthStatus.PASSING, HealthStatus.WARNING, HealthStatus.CRITICAL
@@ -88,6 +88,10 @@ class Catalog:
         views = [self.look(topic) for topic in topics]
         found = tuple(view for view in views if view is not None)
         return Reading(found, self.contact, Consistency.STALE) if len(found) == len(views) else None
+
+    def ask(self, topic: Topic, tell: Tell) -> bool:
+        """Leaves every name to ``read``. ``test_first_questions`` has a real hub."""
+        return False
 
     async def read(self, topics: Sequence[Topic], consistency: Consistency, *, timeout_s: float | None = None) -> Reading:
         self.reads.append(tuple(topics))

@@ -30,6 +30,7 @@ from rostra.dns.driver import bind_both
 from rostra.dns.role import DnsRole
 from rostra.dns.stream import MAX_WAITING
 from rostra.errors import RostraError
+from rostra.views.reader import Reading
 from rostra.views.view import View
 
 from .conftest import HOST, Running
@@ -85,7 +86,7 @@ async def test_a_view_that_was_just_read_counts_though_it_is_empty(start: Start)
 
     async def read_empty(*arguments: object, **options: object) -> object:
         reading = await read(*arguments, **options)
-        return reading._replace(views=tuple(View(view.topic) for view in reading.views))
+        return Reading(tuple(View(view.topic) for view in reading.views), reading.contact, reading.consistency)
 
     catalog.read = read_empty
     catalog.look = lambda topic: None if topic.kind is TopicKind.SERVICE else look(topic)

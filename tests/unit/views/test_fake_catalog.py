@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 from grpc import aio
 
 from rostra.common.access.modes import AccessMode
@@ -97,7 +98,8 @@ def _outline(message: pb.WatchResponse) -> tuple[str, dict[str, Any]]:
     return kind, fields
 
 
-async def test_the_fake_catalog_answers_as_the_real_one(near: RealWorld) -> None:  # noqa: F811
+async def test_the_fake_catalog_answers_as_the_real_one(near: RealWorld, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
+    monkeypatch.setattr("rostra.common.role_clients.catalog_stream.LAYOUT", 0)  # the fake packs nothing, like version 0.4
     world = World("in-process")
     await world.add_catalog()
     try:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from typing import Any, Final, TypeVar
 
 from rostra.catalog.serving.token_watches import SendTokens
+from rostra.catalog.streams.questions import SendPacked
 from rostra.catalog.streams.watch_stream import Send, SendContact, SendDelta, SendEnded, SendPart, SendReached, SendResumed
 from rostra.common.model.changes import Command
 from rostra.common.model.commands import command_from_proto
@@ -61,7 +62,9 @@ def in_batches(messages: Iterable[catalog_stream_pb2.WatchResponse]) -> Iterator
         if len(group) == 1 or group[0].HasField("fragment"):  # only the last fragment is small, and it begins its group
             yield from group
         else:
-            yield catalog_stream_pb2.WatchResponse(batch=catalog_stream_pb2.WatchResponses(responses=group))
+            message = catalog_stream_pb2.WatchResponse()
+            message.batch.responses.extend(group)
+            yield message
 
 
 def apart(message: M) -> M:
@@ -124,6 +127,10 @@ def responses_for(
 def _response(send: Send | SendTokens) -> catalog_stream_pb2.WatchResponse:
     message = catalog_stream_pb2.WatchResponse()
     match send:
+        case SendPacked():
+            snapshot, part = message.snapshot, send.part
+            snapshot.subscription, snapshot.index, snapshot.packed_instances = send.subscription, part.index, part.entries
+            snapshot.visible_set, snapshot.hides, snapshot.once = send.visible_set, part.hides, True
         case SendDelta():
             message.delta.subscription, message.delta.index = send.subscription, send.delta.index
             message.delta.hides = send.delta.hides

@@ -13,12 +13,17 @@ from rostra.catalog.streams.watch_stream import SendPart, SendResumed
 from rostra.common.access.caller import Caller
 from rostra.common.model.access import ANONYMOUS_SECRET
 from rostra.common.model.history import Place, Relation
+from rostra.common.model.packed_instances import pack
 from rostra.common.model.topics import ACCESS_TOPIC, NAMED, Topic, TopicKind
 from rostra.common.role_clients.messages import SnapshotPart
 from rostra.v1 import catalog_stream_pb2
 
 MAX_ENTRIES: Final = 64
 """A topic with more entries is subscribed: it is sent in parts, and after a change only what changed is read."""
+
+
+class SendPacked(SendPart, frozen=True):
+    """The answer about a service, with its entries as ``pack`` returns them."""
 
 
 class Questions:
@@ -47,24 +52,29 @@ class Questions:
         return self._content(Topic(topic.kind, topic.name), caller)
 
     def answer(
-        self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool
+        self, request: catalog_stream_pb2.Subscribe, topic: Topic, caller: Caller, *, resumes: bool, may_pack: bool
     ) -> SendPart | SendResumed | None:
         """Returns the answer to ``Subscribe.once``; None if the topic has to be subscribed."""
         if topic.kind not in NAMED:
             return None
         topic = normalized(topic)
-        index = self._driver.state.topics.of(topic)
-        if resumes and request.resume_index >= index and request.visible_set == self._visible_set(topic, caller):
-            return SendResumed(request.subscription, index, once=True)
+        if resumes and request.visible_set == self._visible_set(topic, caller):
+            index = self._driver.state.topics.of(topic)
+            if request.resume_index >= index:
+                return SendResumed(request.subscription, index, once=True)
         content = self._content(topic, caller)
         if content is None:
             return None
+        if may_pack and topic.kind is TopicKind.SERVICE and len(packed := pack(content.entries)) <= MAX_PART_BYTES:
+            part = EncodedPart(content.index, packed, more=False, hides=content.hides)
+            return SendPacked(request.subscription, part, content.visible_set, once=True)
         encoded = b""
         for entry in content.entries:
             encoded += encode_entry(entry)
             if len(encoded) > MAX_PART_BYTES:
                 return None
-        return SendPart(request.subscription, EncodedPart(index, encoded, more=False, hides=content.hides), content.visible_set, once=True)
+        part = EncodedPart(content.index, encoded, more=False, hides=content.hides)
+        return SendPart(request.subscription, part, content.visible_set, once=True)
 
     def _visible_set(self, topic: Topic, caller: Caller) -> str:
         return limited(topic, caller).visible_set if self._access.is_on else ""

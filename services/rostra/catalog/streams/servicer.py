@@ -348,7 +348,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     def _open(self, watch: Watcher, request: catalog_stream_pb2.Subscribe, topic: Topic, secret: str, caller: Caller | None) -> None:
         resumes = bool(request.resume_index) and request.resume_cluster_id == watch.cluster_id
         if request.once and caller is not None and watch.session.answer_bytes < MAX_ANSWER_BYTES:
-            answer = self.questions.answer(request, topic, caller, resumes=resumes)
+            answer = self.questions.answer(request, topic, caller, resumes=resumes, may_pack=watch.reads_packed)
             if answer is not None:
                 watch.session.answer(answer)
                 return

@@ -14,6 +14,7 @@ from rostra.catalog.streams.backlog import Backlog
 from rostra.catalog.streams.reports import Listener
 from rostra.catalog.streams.watch_stream import Send, WatchState
 from rostra.common.model.history import Place
+from rostra.common.model.packed_instances import LAYOUT
 from rostra.common.model.topics import Topic
 from rostra.common.rpc.time_slices import TurnLimit
 from rostra.errors import RostraError
@@ -27,6 +28,7 @@ class Watcher:
     def __init__(self, opening: catalog_stream_pb2.WatchRequest, wakes: TurnLimit, token_watches: TokenWatches) -> None:
         self.hello = opening.hello
         self.has_prompt_barriers = opening.prompt_barriers
+        self.reads_packed = opening.packed_layout == LAYOUT
         self.wants_datacenters = opening.datacenters
         self.datacenters: catalog_stream_pb2.DatacenterList | None = None
         """The last list that was sent."""

@@ -24,6 +24,7 @@ from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.history import Place, Relation
 from rostra.common.model.identity import Identity
 from rostra.common.model.keys import SMALL_VALUE_BYTES
+from rostra.common.model.packed_instances import LAYOUT, unpack
 from rostra.common.model.proto import topic_to_proto
 from rostra.common.model.proto_topics import entry_from_proto
 from rostra.common.model.servers import Datacenter
@@ -105,6 +106,7 @@ class CatalogStreamClient:
             hello=self._hello, watch_id=watch_id, batches=True, prompt_barriers=True, receipts=receipts, may_wait=may_wait
         )
         opening.datacenters = self._is_own_datacenter
+        opening.packed_layout = LAYOUT
         if place is not None:
             opening.place.CopyFrom(catalog_stream_pb2.LogPlace(index=place.index, stamp=place.stamp))
         return WatchStream(self._stub.Watch, opening, watch_id, self._stub.GetBarrier if self.is_near else None)
@@ -189,10 +191,11 @@ class WatchStream(_CatalogStream[catalog_stream_pb2.WatchRequest, catalog_stream
         """Sends requests, in as few messages as the server allows. Waits while the server is slow."""
         messages = [_watch_request(request) for request in requests]
         for group in in_groups(messages) if self.batches and len(messages) > 1 else ([each] for each in messages):
-            is_batch = len(group) > 1
-            await self.write(
-                catalog_stream_pb2.WatchRequest(batch=catalog_stream_pb2.WatchRequests(requests=group)) if is_batch else group[0]
-            )
+            message = group[0]
+            if len(group) > 1:
+                message = catalog_stream_pb2.WatchRequest()
+                message.batch.requests.extend(group)
+            await self.write(message)
 
     async def send_tokens(self, request: WatchTokens) -> None:
         """``send`` for tokens."""
@@ -310,9 +313,18 @@ async def _watch_event(message: catalog_stream_pb2.WatchResponse) -> WatchEvent 
             return Delta(delta.subscription, delta.index, await _entries(delta.entries), delta.hides, tuple(delta.also))
         case "snapshot":
             part = message.snapshot
-            entries = await _entries(part.entries)
+            entries = unpack(packed) if (packed := part.packed_instances) else await _entries(part.entries)
             return SnapshotPart(
-                part.subscription, part.index, entries, part.more, part.visible_set, part.hides, part.once, part.like, part.receipt
+                part.subscription,
+                part.index,
+                entries,
+                part.more,
+                part.visible_set,
+                part.hides,
+                part.once,
+                part.like,
+                part.receipt,
+                len(packed),
             )
         case "resumed":
             return Resumed(message.resumed.subscription, message.resumed.index, message.resumed.once)

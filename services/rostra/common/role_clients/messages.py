@@ -84,6 +84,8 @@ class SnapshotPart(Struct, frozen=True):
     once: bool = False
     like: int = 0
     receipt: int = 0
+    packed_bytes: int = 0
+    """Size of the entries in the message, if they came packed."""
 
 
 class Delta(Struct, frozen=True):

@@ -10,7 +10,6 @@ import heapq
 import random
 from collections.abc import Callable, Iterable
 from functools import partial
-from operator import attrgetter
 from typing import Final, TypeAlias
 
 from msgspec import Struct
@@ -21,7 +20,6 @@ from rostra.dns.core.records import with_ttl_of
 Distance: TypeAlias = Callable[[str], float]
 """Returns the round-trip time to a node in seconds, by the node's name; infinite if it is unknown."""
 
-_WEIGHT: Final = attrgetter("weight")
 _FEW: Final = 32
 """Up to this many records, it is cheaper to shuffle all than to draw some."""
 
@@ -56,9 +54,15 @@ class Choices:
             held = merged.get(choice.body)
             merged[choice.body] = choice if held is None else replace(held, weight=held.weight + choice.weight)
         self.records = tuple(merged.values())
-        self._is_even = len(set(map(_WEIGHT, self.records))) <= 1
-        self.size = sum(map(len, merged)) + 2 * len(merged)
-        self.smallest = 2 + min(map(len, merged)) if merged else 0
+        self._is_even = True
+        self.size = self.smallest = 0
+        for choice in self.records:
+            size = 2 + len(choice.body)
+            self.size += size
+            if size < self.smallest or not self.smallest:
+                self.smallest = size
+            if choice.weight != self.records[0].weight:
+                self._is_even = False
 
     def with_ttl_of(self, body: bytes) -> Choices:
         """Returns the same records with the TTL of the record ``body``."""
@@ -68,6 +72,8 @@ class Choices:
         """Returns the first ``count`` records, or all if there are fewer, in a new random order. With ``distance``, the nearest come first;
         the order of records at the same distance is random."""
         records, draw = self.records, source.random
+        if len(records) == 1:
+            return list(records[:count])
         if distance is not None:
             return sorted(self.draw(source, len(records)), key=lambda choice: distance(choice.node))[:count]
         if not self._is_even:

@@ -158,11 +158,12 @@ class Core:
         epoch: int = 0,
         alone: bool = True,
         found: FoundQueries = NO_QUERIES,
+        after: MissingView | None = None,
     ) -> Outcome:
         """Returns the response to ``message``, or what has to happen first. ``found`` is what prepared queries found for this message.
 
         ``epoch`` is the same number for messages between which no view can have changed; 0: unknown. ``alone``: the message did not arrive
-        together with others. ``cut_off``: no leader is known, so the answer may be old.
+        together with others. ``cut_off``: no leader is known, so the answer may be old. ``after`` is the last outcome for this message.
         """
         is_plain = transport is Transport.UDP and not recursion and not cut_off
         key = message[2:] if is_plain else message[2:] + _variant(transport, recursion, cut_off)
@@ -173,14 +174,17 @@ class Core:
                 return message[:2] + (finished.only or finished.next(anew=alone))
         except MissingView as missing:
             return missing.with_traceback(None)
-        request = parse_request(message)
-        if request is None:
+        parsed = None if after is None else after.parsed
+        if parsed is not None and parsed[1] in self.zones:  # after a reload, the zone is of another core
+            request, zone, form = parsed
+        elif (new := parse_request(message)) is None:
             return None
+        elif new.fault or (new.edns is not None and new.edns.version and not self.settings.compat.lenient_questions):
+            return self._fit(new, Answer(new.fault or Rcode.BADVERS, authoritative=False), transport, recursion)
+        else:
+            request = new
+            zone, form = locate(request.labels, self.zones, self.settings.datacenter)
         settings = self.settings
-        is_newer = request.edns is not None and request.edns.version and not settings.compat.lenient_questions
-        if request.fault or is_newer:
-            return self._fit(request, Answer(request.fault or Rcode.BADVERS, authoritative=False), transport, recursion)
-        zone, form = locate(request.labels, self.zones, settings.datacenter)
         datacenter = form.datacenter if type(form) is UnknownName else ""
         if datacenter and self._knows(datacenter):
             return OtherDatacenter(datacenter)
@@ -189,6 +193,8 @@ class Core:
         try:
             answer = refusal(request, settings) or answer_question(question)
         except (MissingView, MissingQuery) as missing:
+            if type(missing) is MissingView:
+                missing.parsed = (request, zone, form)
             return missing.with_traceback(None)  # with the frame of the caller, which keeps the outcome, it would be a cycle
         if cut_off and answer.authoritative:
             answer = replace(answer, error=_stale(answer))

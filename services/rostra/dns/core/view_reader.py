@@ -9,6 +9,9 @@ from msgspec import Struct
 
 from rostra.common.model.catalog import CONSUL_SERVICE
 from rostra.common.model.topics import Entry, Topic, TopicKind
+from rostra.dns.core.names import Form
+from rostra.dns.core.wire import Request
+from rostra.dns.core.zone import Zone
 from rostra.views.view import View
 
 GetView: TypeAlias = Callable[[Topic], View | None]
@@ -22,7 +25,9 @@ LARGE: Final = 500
 
 class MissingView(Exception):
     """The answer needs views that this process does not have, or views with many entries that ``render`` has not rendered yet. The caller
-    gets the views, renders them in slices if ``render`` is set, and then asks again."""
+    gets the views, renders them in slices if ``render`` is set, and then asks again. With ``parsed``, that needs no second parsing."""
+
+    parsed: tuple[Request, Zone, Form | None] | None = None
 
     def __init__(self, topics: Sequence[Topic], render: Callable[[Entry], object] | None = None) -> None:
         super().__init__(topics)

@@ -170,6 +170,8 @@ class Zone:
 
     def service_ttl_s(self, service: str) -> float:
         """Returns the TTL of a service: that of its exact name, else of the longest ``prefix*``, else of ``*``, else 0. Ignores case."""
+        if not self._service_ttl_s:
+            return 0.0
         service = service.lower()
         if service in self._service_ttl_s:
             return self._service_ttl_s[service]
@@ -199,6 +201,8 @@ class Zone:
 def _addresses(text: str, tagged: Mapping[str, str], ttl_s: float) -> AddressRecords:
     """Returns the address ``text``, and for the other address family the address that is tagged for the LAN. A WAN address, as
     ``translate_wan_addrs`` gives it, has the one that is tagged for the WAN if there is one."""
+    if not tagged and len(text) <= _MAX_CACHED:
+        return _pack(text, "", "", ttl_s)
     is_wan = tagged.get("wan") == text != tagged.get("lan")
     ipv4 = (is_wan and tagged.get("wan_ipv4")) or tagged.get("lan_ipv4", "")
     ipv6 = (is_wan and tagged.get("wan_ipv6")) or tagged.get("lan_ipv6", "")

@@ -79,6 +79,7 @@ class Kept:
         topic, view = subscription.topic, subscription.view
         if subscription.visible_set:
             other = self._last.get((topic.kind, topic.name), view)
-            if other is not view and (other.history, other.index, other.entries()) == (view.history, view.index, view.entries()):
+            can_share = other is not view and (other.lasts or not view.lasts)
+            if can_share and (other.history, other.index, *other.entries()) == (view.history, view.index, *view.entries()):
                 view.load_from(other)
             self._last[topic.kind, topic.name] = view

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from rostra.common.model.topics import Entry, Topic
+from rostra.common.model.topics import NAMED, Entry, Topic
 from rostra.errors import RostraError
+from rostra.views.answer import Answer
 from rostra.views.view import View
 
 EVERYTHING: Final = "*"
@@ -15,7 +16,7 @@ EVERYTHING: Final = "*"
 
 class TopicSubscription:
     """A topic that the hub keeps up to date, whether or not there is a stream. ``visible_set`` is that of its last snapshot. ``loaded``:
-    the view has a snapshot, and may be read.
+    the view has a snapshot, and may be read. ``view`` is only an ``Answer`` until the name comes again or is subscribed.
 
     ``number`` is its number on the stream (0: not on the stream), and ``token`` the secret that it was subscribed with. ``subscribed_at``
     and ``live_at`` are positions; ``live_at`` is None until the topic is live. ``parts`` are the entries of an incomplete snapshot.
@@ -62,9 +63,12 @@ class TopicSubscription:
         "visible_set",
     )
 
-    def __init__(self, topic: Topic, now: float) -> None:
+    def __init__(self, topic: Topic, now: float, answer: Answer | None = None) -> None:
         self.topic = topic
-        self.view = View(topic)
+        if answer is not None:
+            self.view: View = answer
+        else:
+            self.view = Answer(topic) if topic.kind in NAMED else View(topic)
         self.loaded = False
         self.last_used = now
         self.pins = 0
@@ -91,10 +95,16 @@ class TopicSubscription:
         self.offered = self.is_early = False
         self.resumes_to: int | None = None
 
+    def make_view(self) -> View:
+        """Returns the view. Makes it of the first answer, if there is only that."""
+        if isinstance(self.view, Answer):
+            self.view = self.view.to_view()
+        return self.view
+
     def drop(self) -> None:
         """Empties the view, because its readers may no longer see it."""
         self.outdate()
-        self.view.drop()
+        self.make_view().drop()
 
     def outdate(self) -> None:
         """Lets nobody read the view until its next snapshot."""

@@ -18,6 +18,7 @@ from rostra.common.model.history import History, Place, Relation
 from rostra.common.model.topics import KEYS_AND_SESSIONS, NAMED, NODES, SERVICES, Entry, Topic, for_older_server, weight
 from rostra.common.role_clients.messages import Delta, Ended, Resumed, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, PermissionDenied, Resync
+from rostra.views.answer import Answer, answer_size
 from rostra.views.barriers import Barrier
 from rostra.views.limits import DEFAULT_LIMITS
 from rostra.views.reader import NearTopics
@@ -109,8 +110,12 @@ class Subscriptions:
 
     def give_up(self, subscription: TopicSubscription) -> None:
         """Withdraws an open question that nobody waits for."""
-        if subscription.is_question and not subscription.pins and self._topics.get(subscription.topic) is subscription:
+        if not subscription.pins and self.is_open(subscription):
             self._release(subscription)
+
+    def is_open(self, subscription: TopicSubscription) -> bool:
+        """Whether it is a question that waits for its answer."""
+        return subscription.is_question and self._topics.get(subscription.topic) is subscription
 
     def position(self) -> int:
         """Returns a position after all events so far."""
@@ -126,19 +131,35 @@ class Subscriptions:
         return None if found is None or found.kept_at is None or self.clock() - found.kept_at > MAX_AGE_S else found
 
     def read_near(self, topic: Topic, near: NearTopics, now: float) -> View | None:
-        """Returns the view of a service or node that is not subscribed, as the catalog of this process has it now. Returns None if the
-        stream has to bring it. Entries that have not changed stay in the view, with all that was rendered from them."""
+        """Returns a service or node that is not subscribed, as the catalog of this process has it now; None if the stream has to bring it.
+        A name gets a view when it was rendered again, or has changed. Entries that have not changed stay in the view, with all that was
+        rendered from them."""
         version, found = (self._opened_at, near.version(topic)), self._kept.get(topic)
         if found is not None and found.version == version:
             found.kept_at = now
+            if type(found.view) is Answer and found.view.renders > 1:
+                self._kept.take(topic)
+                found.make_view()
+                self._kept.share(found)
+                self._kept.put(found)
             return found.view
         content = near.read(topic, self.token_of(topic, ()), self.history.place)
         if content is None or topic.visible_set not in ("", content.visible_set or EVERYTHING):
             return None
         self.history.reached(near.place)
-        found = self._kept.take(topic) or TopicSubscription(topic, now)
-        view = found.view
-        view.hides = content.hides
+        if found is None:
+            answer = Answer(topic, self.history.name, content.index, content.entries, answer_size(content.entries))
+            found = TopicSubscription(topic, now, answer)
+        else:
+            self._kept.take(topic)
+            self._update_near(found, content)
+        found.version, found.visible_set, found.kept_at, found.view.hides = version, content.visible_set, now, content.hides
+        self._kept.share(found)
+        self._kept.put(found)
+        return found.view
+
+    def _update_near(self, found: TopicSubscription, content: SnapshotPart) -> None:
+        view = found.make_view()
         if view.history == self.history.name and found.visible_set == content.visible_set:
             keys = {entry.key for entry in content.entries}
             gone = [Entry(entry.key, content.index, None) for entry in view.entries() if entry.key not in keys]
@@ -146,10 +167,6 @@ class Subscriptions:
         else:
             view.history = ""  # so it takes any index
             view.load(self.history.name, content.index, content.entries)
-        found.version, found.visible_set, found.kept_at = version, content.visible_set, now
-        self._kept.share(found)
-        self._kept.put(found)
-        return view
 
     def covers(self, barrier: Barrier, subscription: TopicSubscription) -> bool:
         """Whether the view is as fresh as the barrier proves.
@@ -267,17 +284,25 @@ class Subscriptions:
         subscription.live_at = subscription.resumes_to = None
         if part.visible_set != subscription.visible_set:  # the rights of the token changed, perhaps in the middle of a snapshot
             subscription.parts, subscription.visible_set = None, part.visible_set
-        if subscription.parts is None:
-            subscription.parts, subscription.parts_size = [], 0
         entries = self._translated(part.entries)
+        if subscription.parts is None:
+            if part.once and not (part.more or subscription.view.lasts):
+                return self._first_answer(subscription, part, entries)
+            subscription.parts, subscription.parts_size = [], 0
         size = sum(map(weight, entries))
         subscription.parts += entries
         subscription.parts_size += size
         self._room.grew(subscription, size + name_bytes(subscription.topic))
         return None if part.more or not subscription.number else self._load(subscription, part)
 
+    def _first_answer(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
+        size = answer_size(entries, part.packed_bytes) if part.packed_bytes else sum(map(weight, entries))
+        subscription.view = Answer(subscription.topic, self.history.name, part.index, entries, size)
+        subscription.view.hides = part.hides
+        return self._answered(subscription, part.index)
+
     def _load(self, subscription: TopicSubscription, last: SnapshotPart) -> TopicSubscription | None:
-        view, index, example = subscription.view, last.index, self._numbers.get(last.like)
+        view, index, example = subscription.make_view(), last.index, self._numbers.get(last.like)
         if (subscription.loaded or subscription.kept_at is not None) and view.history != self.history.name:
             index = max(index, view.index)  # the server is past the view, and the topic was the same then: its index need not go back
         if last.like and (example is None or (example.view.history, example.view.index, index) != (self.history.name, index, last.index)):
@@ -295,7 +320,6 @@ class Subscriptions:
         else:
             view.load_from(example.view)
         if last.once:
-            self._kept.share(subscription)
             return self._answered(subscription, index)
         subscription.kept_at = None
         self.changes += 1
@@ -372,13 +396,17 @@ class Subscriptions:
             self._room.make_place()
             subscription = self._topics[topic] = self._kept.take(topic) or TopicSubscription(topic, now)
             subscription.version, subscription.refused = None, ()
+            if subscription.view.history:
+                subscription.make_view()
         return subscription
 
     def _request(self, subscription: TopicSubscription, *, once: bool) -> None:
         """Requests a topic from the server, instead of an earlier request."""
         self._unsubscribe(subscription)
         subscription.is_question = once
-        self.changes += not once
+        if not once:
+            subscription.make_view()
+            self.changes += 1
         if self._opened_at is not None:
             self._outbox.add(subscription)
 
@@ -448,6 +476,7 @@ class Subscriptions:
         elif index == subscription.view.index:
             subscription.kept_at = subscription.last_used
         subscription.forget_stream()
+        self._kept.share(subscription)
         self._kept.put(subscription)
         return subscription
 

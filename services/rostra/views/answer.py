@@ -1,0 +1,98 @@
+"""The first answer about a service or node. Most names that are read once are not read again soon, so it is only a list of entries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, TypeVar
+
+from rostra.common.model.topics import Entry, Topic, Value
+from rostra.views.view import LOADS, View
+
+RECORD_BYTES: Final = 1500
+"""About how much memory an entry of an answer takes besides its texts."""
+
+T = TypeVar("T")
+
+
+def answer_size(entries: Sequence[Entry], packed_bytes: int = 0) -> int:
+    """Estimates the memory of an answer without visiting its records, as ``weight`` would. ``packed_bytes`` is their size in the message;
+    0: they are those of the catalog in this process."""
+    return RECORD_BYTES * len(entries) + 4 * packed_bytes
+
+
+class Answer(View):
+    """Is read like a view, but never changes, and caches nothing. ``entries`` are in order of key. Without a ``history``, it stands
+    for an answer that has not arrived. ``renders`` counts how often readers have rendered it."""
+
+    __slots__ = ("_entries", "_size", "renders")
+
+    lasts = False
+
+    def __init__(self, topic: Topic, history: str = "", index: int = 0, entries: Sequence[Entry] = (), size: int = 0) -> None:
+        self.topic = topic
+        self.history = history
+        self.index = index
+        self.loads = next(LOADS) if history else 0
+        self.hides = False
+        self.renders = 0
+        self._entries = entries
+        self._size = size
+
+    def to_view(self) -> View:
+        """Returns a view with the same entries and version, so that all that was made of this answer stays valid."""
+        view = View(self.topic)
+        if self.history:
+            view.load(self.history, self.index, self._entries)
+        view.loads, view.hides = self.loads, self.hides
+        return view
+
+    def load_from(self, other: View) -> bool:
+        """Shares the entries of ``other``, which are equal to its own."""
+        self._entries = other.entries()
+        return True
+
+    def __len__(self) -> int:
+        return len(self._entries)
+
+    def __contains__(self, key: str) -> bool:
+        return self.get(key) is not None
+
+    @property
+    def size(self) -> int:
+        return self._size
+
+    def get(self, key: str) -> Entry | None:
+        for entry in self._entries:
+            if entry.key == key:
+                return entry
+        return None
+
+    def entries(self) -> Sequence[Entry]:
+        return self._entries
+
+    def values(self) -> Sequence[Value]:
+        return [entry.value for entry in self._entries if entry.value is not None]
+
+    def frozen(self) -> View:
+        return self
+
+    def fragments(self, render: Callable[[Entry], T]) -> list[T]:
+        self.renders += 1
+        return list(map(render, self._entries))
+
+    def fragment(self, entry: Entry, render: Callable[[Entry], T]) -> T:
+        self.renders += 1
+        return render(entry)
+
+    def missing(self, render: Callable[[Entry], object]) -> int:
+        return len(self._entries)
+
+    def memo(self, key: Hashable, make: Callable[[], T]) -> T:
+        return make()
+
+    def listen(self, listener: Callable[[], None]) -> Callable[[], None]:
+        """Never calls the listener, because an answer does not change."""
+        return lambda: None
+
+    def announce(self) -> None:
+        """Does nothing: a reader that waits for changes gets a view."""

@@ -1,0 +1,240 @@
+"""A first question needs no view and no task, and gets the answer that a view gives. The catalogs, hubs and DNS responders are real."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import dns.message
+import dns.rcode
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from rostra.common.model.access import Link, Policy, SetAccess, Token
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service, Weights
+from rostra.common.model.consistency import Consistency
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.role_clients.catalog_stream import WatchStream
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.dns.core.core import Core
+from rostra.dns.core.settings import DnsSettings
+from rostra.dns.core.wire import Transport
+from rostra.dns.recursion import make_recursion
+from rostra.dns.responder import Responder
+from rostra.errors import NotReady
+from rostra.gateway.api.discovery import lookups
+from rostra.gateway.api.discovery.fragments import Fragments
+from rostra.views.callers import DownPolicy
+from rostra.views.hub import Hub
+from rostra.views.limited_reader import LimitedReader
+from rostra.views.reader import Reading
+from rostra.views.upstreams import FixedUpstreams, Upstream
+from tests.support.sizes import sized
+from tests.support.virtual_time import in_virtual_time, run
+from tests.support.waiting import until
+
+from ..two_datacenters import Datacenters, two_datacenters
+
+POLICY, ACCESSOR, SECRET = (f"cccccccc-0000-4000-8000-00000000000{number}" for number in range(3))
+NODES, SERVICES = ("a", "B", "c"), ("web", "Db")
+WEB = Topic(TopicKind.SERVICE, "web")
+TOPICS = [*(Topic(TopicKind.SERVICE, name) for name in SERVICES), *(Topic(TopicKind.NODE, name) for name in NODES)]
+PLACES = ("server", "client", "other datacenter")
+
+
+class Agent:
+    """Reads the catalog of east with the token ``SECRET``."""
+
+    def __init__(self, both: Datacenters, place: str) -> None:
+        self.server = both.west[0] if place == "other datacenter" else both.east[0]
+        self.upstreams = [Upstream(self.server.address, InProcessChannel(self.server.door))]
+        upstreams = FixedUpstreams(self.upstreams)
+        upstreams.candidates = lambda: self.upstreams
+        self.hub = Hub(
+            upstreams,
+            self.server.identity,
+            datacenter="east" if place == "other datacenter" else "",
+            down_policy=DownPolicy.KEEP,
+            near_topics=self.server.role.stream_servicer.questions if place == "server" else None,
+            rng=random.Random(1),
+        )
+        self.reader = LimitedReader(self.hub, self.hub.callers, lambda: SECRET)
+        self.tasks = asyncio.TaskGroup()
+
+    async def catch_up(self) -> None:
+        await self.hub.read((), Consistency.DEFAULT)
+        await self.hub.callers.rights(SECRET)
+
+    def dns(self, name: str, qtype: str = "A", **changed: float) -> asyncio.Future[bytes]:
+        """Asks as a socket does. The same records and weights always give the same order."""
+        chosen, rng = DnsSettings(datacenter="east", **changed), random.Random(1)
+        responder = Responder(Core(chosen, rng), self.reader, make_recursion(chosen, rng))
+        responder.tasks = self.tasks
+        responder.freshness.update()
+        question = (dns.message.make_query(f"{name}.consul", qtype, use_edns=0, id=1).to_wire(), Transport.UDP, "127.0.0.1")
+        outcome, response = responder.try_answer(*question), asyncio.get_running_loop().create_future()
+        if isinstance(outcome, bytes):
+            response.set_result(outcome)
+        else:
+            assert responder.defer(outcome, *question, response.set_result)
+        return response
+
+    async def read(self, topic: Topic, consistency: Consistency = Consistency.DEFAULT) -> Reading:
+        """Reads as the gateway does."""
+        barrier = None if consistency is Consistency.STALE else await self.hub.barrier(consistency)
+        topics, told = (await self.hub.callers.rights(SECRET)).see((topic,)), asyncio.get_running_loop().create_future()
+        if reading := self.hub.peek(topics, barrier):
+            return reading
+        return await (told if self.hub.ask(topics[0], told.set_result, barrier) else self.hub.read(topics, consistency))
+
+    async def health(self, service: str, tags: tuple[str, ...], passing: bool, consistency: Consistency) -> tuple[object, ...]:
+        lookup = lookups.health_service(Fragments("east"), service, tags, (), passing=passing)
+        reading = await self.read(lookup.topics[0], consistency)
+        return lookup.render(reading.views), reading.views[0].hides, reading.contact.known_leader, reading.consistency
+
+
+@asynccontextmanager
+async def agent_at(both: Datacenters, place: str) -> AsyncIterator[Agent]:
+    agent = Agent(both, place)
+    async with agent.tasks:
+        task = agent.tasks.create_task(agent.hub.run())
+        await agent.catch_up()
+        yield agent
+        task.cancel()
+
+
+def hide(name: str, *, create: bool = False) -> SetAccess:
+    """Lets the token see all but the node or service of this name."""
+    rules = " ".join(f'{kind}_prefix "" {{ policy = "read" }} {kind} "{name}" {{ policy = "deny" }}' for kind in ("node", "service"))
+    return SetAccess(Policy(POLICY, "reader", rules=rules), create=create)
+
+
+@asynccontextmanager
+async def catalogs() -> AsyncIterator[Datacenters]:
+    async with two_datacenters(east=1) as both:
+        for command in (
+            hide("nothing", create=True),
+            SetAccess(Token(ACCESSOR, SECRET, policies=(Link(POLICY),)), create=True),
+            Registration(Node("a", "10.0.0.1"), service=Service("web", "web")),
+        ):
+            await both.east[0].role.writes.write(command)
+        yield both
+
+
+def result_of(response: bytes) -> tuple[str, ...]:
+    message = dns.message.from_wire(response)
+    return dns.rcode.to_text(message.rcode()), *sorted(str(record) for records in message.answer for record in records)
+
+
+@st.composite
+def registrations(draw: st.DrawFn) -> Registration:
+    node, name = draw(st.sampled_from(NODES)), draw(st.sampled_from(SERVICES))
+    service = Service(
+        draw(st.sampled_from((name, name + "-2"))),
+        name,
+        tags=tuple(draw(st.lists(st.sampled_from(("v1", "V2")), unique=True))),
+        address=draw(st.sampled_from(("", "10.1.0.1", "2001:db8::1", "c.node.consul"))),
+        port=draw(st.integers(1, 3)),
+        weights=Weights(draw(st.integers(1, 9)), draw(st.integers(0, 2))),
+    )
+    check = Check(node, service.id, "alive", draw(st.sampled_from(HealthStatus)), service_id=draw(st.sampled_from((service.id, ""))))
+    return Registration(Node(node, f"10.0.0.{NODES.index(node) + 1}", meta={"rack": node}), service=service, checks=(check,))
+
+
+CHANGES = registrations() | st.sampled_from(NODES).map(Deregistration) | st.sampled_from((*NODES, *SERVICES)).map(hide)
+QUESTIONS = st.tuples(
+    st.sampled_from(("web.service", "v1.web.service", "DB.service.east", "_db._v2.service", "_web._tcp", "b.node")),
+    st.sampled_from(("SRV", "A", "AAAA", "ANY")),
+)
+READS = st.tuples(st.sampled_from(("web", "DB")), st.sampled_from(((), ("v2",))), st.booleans(), st.sampled_from(Consistency))
+
+
+@pytest.mark.parametrize("place", PLACES)
+@settings(max_examples=sized(20, full=500))
+@given(st.lists(registrations(), min_size=3, max_size=8), st.lists(st.tuples(CHANGES, QUESTIONS, READS), min_size=3, max_size=6))
+def test_answers_with_and_without_a_view_are_the_same(place: str, stored: list[Registration], steps: list[tuple]) -> None:
+    """After each change, new agents ask for the first time. One that stays goes from first answers to views."""
+
+    async def compare() -> None:
+        async with catalogs() as both, agent_at(both, "client") as watching, agent_at(both, place) as staying:
+            write = both.east[0].role.writes.write
+            for command in stored:
+                await write(command)
+            for change, question, read in steps:
+                async with agent_at(both, place) as for_dns, agent_at(both, place) as for_health:
+                    await write(change)
+                    if isinstance(change, SetAccess) or read[-1] is Consistency.STALE:
+                        await asyncio.gather(for_dns.catch_up(), for_health.catch_up(), staying.catch_up())
+                    answers = [await for_health.health(*read), await staying.health(*read)]
+                    responses = [await for_dns.dns(*question), await staying.dns(*question)]
+                await watching.catch_up()
+                assert all(view.lasts for view in (await watching.reader.read(TOPICS, Consistency.DEFAULT)).views)
+                assert answers == [await watching.health(*read)] * 2
+                assert responses == [await watching.dns(*question)] * 2
+
+    run(compare())
+
+
+@pytest.mark.parametrize("place", PLACES)
+@in_virtual_time
+async def test_a_name_gets_a_view_only_when_it_comes_again(place: str) -> None:
+    async with catalogs() as both, agent_at(both, place) as agent:
+        first = (await agent.read(WEB)).views[0]
+        for qtype in ("A", "SRV"):
+            await agent.dns("web.service", qtype)
+        later = (await agent.read(WEB)).views[0]
+        assert (first.lasts, later.lasts) == (False, True)
+        assert (first.index, list(first.entries())) == (later.index, later.entries())
+
+
+@in_virtual_time
+async def test_the_questions_of_a_turn_share_a_message_and_have_no_task(monkeypatch: pytest.MonkeyPatch) -> None:
+    async with catalogs() as both, agent_at(both, "client") as agent:
+        sent, write, tasks = [], WatchStream.write, asyncio.all_tasks()
+        monkeypatch.setattr(WatchStream, "write", lambda stream, message: sent.append(message) or write(stream, message))
+        responses = [agent.dns(f"{name}.service") for name in ("web", *range(15))]
+        assert asyncio.all_tasks() == tasks
+        assert [result_of(await each) for each in responses] == [("NOERROR", "10.0.0.1"), *[("NXDOMAIN",)] * 15]
+        assert [len(message.batch.requests) for message in sent] == [16]
+
+
+@pytest.mark.parametrize(("place", "fault"), [("server", "gone"), ("client", "gone"), ("client", "hangs"), ("other datacenter", "hangs")])
+@in_virtual_time
+async def test_in_an_outage_a_name_that_was_asked_once_is_answered_for_every_type(place: str, fault: str) -> None:
+    async with catalogs() as both, agent_at(both, place) as agent:
+        await agent.dns("web.service")
+        await asyncio.sleep(2.0)
+        if fault == "hangs":
+            both.east[0].hang()
+        else:
+            agent.upstreams = []
+            agent.server.role.stream_servicer.end_watches(NotReady("gone"))
+            await until(lambda: not agent.hub.upstream)
+        asked = [agent.dns("web.service", "SRV"), agent.dns("web.service", max_stale_s=1.5), agent.dns("db.service")]
+        async with asyncio.timeout(2.6):
+            assert [result_of(await each) for each in asked] == [("NOERROR", "1 1 0 a.node.east.consul."), ("SERVFAIL",), ("SERVFAIL",)]
+        assert result_of(await agent.dns("web.service")) == ("NOERROR", "10.0.0.1")
+        reading = await agent.read(WEB, Consistency.STALE)
+        assert (len(reading.views[0]), reading.contact.known_leader) == (1, False)
+
+
+@in_virtual_time
+async def test_a_question_on_its_way_is_answered_with_the_rights_that_the_token_has_by_then() -> None:
+    async with catalogs() as both, agent_at(both, "client") as agent:
+        agent.server.hang()
+        await agent.server.role.writes.write(hide("web"))
+        response = agent.dns("web.service")
+        agent.server.runs.set()
+        assert result_of(await response) == ("NXDOMAIN",)
+
+
+@pytest.mark.parametrize("layout", [0, 2**31], ids=["0.4", "later"])
+@in_virtual_time
+async def test_a_client_of_another_version_gets_protobuf(layout: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("rostra.common.role_clients.catalog_stream.LAYOUT", layout)
+    monkeypatch.delattr("rostra.common.role_clients.catalog_stream.unpack")
+    async with catalogs() as both, agent_at(both, "client") as agent:
+        assert result_of(await agent.dns("web.service")) == ("NOERROR", "10.0.0.1")
