@@ -28,7 +28,7 @@ from rostra.common.model.key_history import DEFAULT_KEEP, HistoryChange
 from rostra.common.model.key_rules import MAX_OPERATIONS
 from rostra.common.model.keys import KeyOperation, KeyVerb, Transaction, TransactionResult, key_bytes, rule_name, rule_prefix
 from rostra.common.model.proto import consistency_from_proto
-from rostra.common.model.proto_keys import key_value_to_proto, transaction_from_proto, transaction_result_to_proto
+from rostra.common.model.proto_keys import fill_key_value, key_value_to_proto, transaction_from_proto, transaction_result_to_proto
 from rostra.common.model.topics import key_topic, keys_topic
 from rostra.common.rpc.handlers import count_refusal
 from rostra.common.rpc.time_slices import begin_request
@@ -63,9 +63,15 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
         wanted: list[bytes | KeyPrefix] = [*request.keys[:]]
         wanted += [KeyPrefix(each.prefix, each.names_only, each.separator) for each in request.prefixes]
         found = await self._shared_reads.find(wanted, request.tokens[:], consistency, timeout_s(request.header))
-        newest = max([each.index for each in found.keys if each is not None], default=0)
-        meta = self._reads.meta(newest, consistency, found.contact)
-        return keys_pb2.GetKeysResponse(results=map(_key_result, found.keys), meta=meta, by_own_tokens=True)
+        answer, newest = keys_pb2.GetKeysResponse(by_own_tokens=True), 0
+        for each in found.keys:
+            if each is None:
+                answer.results.add(ask_alone=True)
+            else:
+                _fill_result(answer.results.add(), each)
+                newest = max(newest, each.index)
+        answer.meta.CopyFrom(self._reads.meta(newest, consistency, found.contact))
+        return answer
 
     async def _get_for_caller(self, request: keys_pb2.GetKeysRequest, consistency: Consistency) -> keys_pb2.GetKeysResponse:
         await self._reads.wait(consistency, timeout_s(request.header))
@@ -82,7 +88,7 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             size += 0 if found.record is None else len(key) + len(found.record.value)
             if size > MAX_ANSWER_BYTES and results:
                 break
-            results.append(_key_result(found))
+            _fill_result(results.add(), found)
             newest = max(newest, found.index)
         answer.meta.CopyFrom(self._reads.meta(newest, consistency, self._reads.contact_after_wait(consistency)))
         return answer
@@ -291,12 +297,12 @@ class KeyValueServicer(Servicer, keys_pb2_grpc.KeyValueServiceServicer):
             caller.require(Resource.KEY, Level.LIST, rule_name(prefix))
 
 
-def _key_result(found: FoundKey | None) -> keys_pb2.KeyResult:
-    if found is None:
-        return keys_pb2.KeyResult(ask_alone=True)
+def _fill_result(result: keys_pb2.KeyResult, found: FoundKey) -> None:
+    result.index = found.index
     if found.record is not None:
-        return keys_pb2.KeyResult(record=key_value_to_proto(found.record), index=found.index)
-    return keys_pb2.KeyResult(listed=map(key_value_to_proto, found.listed), index=found.index)
+        fill_key_value(result.record, found.record)
+    for record in found.listed:
+        fill_key_value(result.listed.add(), record)
 
 
 def _transaction(message: keys_pb2.Transaction) -> Transaction:

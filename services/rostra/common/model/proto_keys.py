@@ -39,15 +39,21 @@ _BEHAVIOR_OF: Final = {number: each for each, number in _BEHAVIORS.items()}
 
 
 def key_value_to_proto(record: KeyValue) -> keys_pb2.KeyValue:
-    return keys_pb2.KeyValue(
-        key=record.key,
-        value=record.value,
-        flags=record.flags,
-        session=record.session,
-        lock_index=record.lock_index,
-        create_index=record.create_index,
-        modify_index=record.modify_index,
-    )
+    message = keys_pb2.KeyValue()
+    fill_key_value(message, record)
+    return message
+
+
+def fill_key_value(message: keys_pb2.KeyValue, record: KeyValue) -> None:
+    """Fills an empty message. Within another message, this saves the copy that protobuf makes at each level."""
+    message.key = record.key
+    message.value = record.value
+    message.create_index = record.create_index
+    message.modify_index = record.modify_index
+    if record.flags or record.session or record.lock_index:
+        message.flags = record.flags
+        message.session = record.session
+        message.lock_index = record.lock_index
 
 
 def key_value_from_proto(message: keys_pb2.KeyValue) -> KeyValue:
