@@ -1,0 +1,1 @@
+"""Long work beside short requests, in real agents."""
