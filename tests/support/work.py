@@ -5,16 +5,20 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 from typing import Any
 
 
 @contextmanager
-def counted_lines() -> Iterator[Callable[[], int]]:
-    """Yields a function that returns how many lines of Python this thread has run in the block. Work in C is not counted."""
+def counted_lines(modules: str = "") -> Iterator[Callable[[], int]]:
+    """Yields a function that returns how many lines of Python this thread has run in the block. Work in C is not counted, nor
+    are modules whose names do not begin with ``modules``."""
     count, before = 0, sys.gettrace()
 
-    def trace(_frame: object, event: str, _argument: object) -> Any:
+    def trace(frame: FrameType, event: str, _argument: object) -> Any:
         nonlocal count
+        if modules and not frame.f_globals.get("__name__", "").startswith(modules):
+            return None
         count += event == "line"
         return trace
 

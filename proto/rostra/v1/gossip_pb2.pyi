@@ -218,16 +218,21 @@ Global___Member: _TypeAlias = Member  # noqa: Y015
 
 @_typing.final
 class GetStatusRequest(_message.Message):
-    """GetStatusRequest has no parameters."""
+    """GetStatusRequest says how much the caller needs."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    WITHOUT_POOLS_FIELD_NUMBER: _builtins.int
+    without_pools: _builtins.bool
+    """Leaves out the pools, whose counters take a look at each member. Versions before 0.5 ignore it."""
     def __init__(
         self,
+        *,
+        without_pools: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["without_pools", b"without_pools"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -18,6 +18,7 @@ from typing import Final
 from prometheus_client import Gauge, Histogram
 
 from rostra.common.accepting import open_files_limit
+from rostra.common.beats import beat_after
 from rostra.common.telemetry.garbage import IDLE, Garbage
 from rostra.common.telemetry.runtime import RUNTIME, SATURATIONS
 
@@ -43,15 +44,10 @@ async def next_round(news: asyncio.Event | None = None) -> None:
     """Waits for the next round, or until ``news`` is set, which it then clears."""
     now = asyncio.get_running_loop().time()
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout_at(_round_after(now)):
+        async with asyncio.timeout_at(beat_after(now, ROUND_S)):
             await (news or asyncio.Event()).wait()
     if news is not None:
         news.clear()
-
-
-def _round_after(now: float) -> float:
-    """A timer may fire a millisecond early, which must not lead to the same round again."""
-    return ((now + 0.002) // ROUND_S + 1) * ROUND_S
 
 
 async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
@@ -61,7 +57,7 @@ async def keep_house(readiness: Callable[[], Mapping[str, bool]]) -> None:
     busy, shown_at, warned_at = 1.0, loop.time(), -WARN_S
     while True:
         used_s, own_s, began = time.process_time(), time.thread_time(), loop.time()
-        due = began + LAG_PERIOD_S if saturated or busy >= IDLE else _round_after(began)
+        due = beat_after(began, LAG_PERIOD_S if saturated or busy >= IDLE else ROUND_S)
         await asyncio.sleep(due - began)
         now = max(due, loop.time())
         _LAG.observe(now - due)

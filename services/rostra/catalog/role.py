@@ -59,6 +59,7 @@ from rostra.catalog.sessions.renewals import SessionRenewals
 from rostra.catalog.sessions.servicer import SessionServicer
 from rostra.catalog.streams.servicer import CatalogStreamServicer, another_cluster
 from rostra.common.access.modes import enforces
+from rostra.common.beats import next_beat
 from rostra.common.model.access import MANAGEMENT_POLICY
 from rostra.common.model.admission import Heritage
 from rostra.common.model.authors import Author, AuthorKind
@@ -414,7 +415,7 @@ class CatalogRole:
             metrics.TOPIC_BYTES.set(self.driver.publications.size)
             metrics.NEWCOMERS.set(len(self.stream_servicer.newcomers))
             metrics.WRITES_PENDING.set(len(self.writes))
-            await asyncio.sleep(REPORT_S)
+            await next_beat(REPORT_S)
 
     async def _back_up(self) -> None:
         node, settings = self._identity.name, self._settings.backups
@@ -440,7 +441,7 @@ class CatalogRole:
 
     async def _say_alive(self) -> None:
         while True:
-            await asyncio.sleep(ASKED_CONTACT_S)
+            await next_beat(ASKED_CONTACT_S)
             self.stream_servicer.tell_waiting()
 
     def _gossip_enforces(self) -> bool:

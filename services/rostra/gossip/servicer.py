@@ -151,6 +151,7 @@ class GossipServicer(gossip_pb2_grpc.GossipServiceServicer):
                     stats=self._gossip.pool_stats(name),
                 )
                 for name, pool in self._gossip.pools.items()
+                if not request.without_pools
             ],
         )
 

@@ -322,3 +322,12 @@ async def test_once_the_log_has_the_keys_the_servers_answer_for_the_keyring(node
     assert [await a.client.list_keys(pool) for pool in ("lan", "wan")] == [KeyList(*counts, 2, {}), KeyList(*counts, 1, {})]
     assert await a.client.change_key(KeyAction.REMOVE, OLD) == KeyChange(2, 1, {"slow": BEHIND})
     assert a.lan.keys == (NEW, OLD)
+
+
+async def test_the_check_whether_gossip_answers_counts_no_members(nodes: Nodes, monkeypatch: pytest.MonkeyPatch) -> None:
+    node, counted = await nodes.start("n1"), []
+    monkeypatch.setattr(Pool, "stats", lambda pool: counted.append(pool) or {})
+    await node.client.check_answers(60.0)
+    assert not counted
+    await node.client.get_status()
+    assert counted

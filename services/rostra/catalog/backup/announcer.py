@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.common.backup.schedule import SEAL_TAG, TAG, BackupReport, short_key
+from rostra.common.beats import next_beat
 from rostra.common.model.servers import CLUSTER_TAG, cluster_tag
 from rostra.common.role_clients.gossip import LAN, GossipClient
 from rostra.errors import RostraError
@@ -38,4 +38,4 @@ async def announce(
                 await gossip.set_tags(tags, list(owned), LAN, ANSWER_S)
             except RostraError as error:
                 log.debug("the state of the backups cannot be announced", extra={"reason": error})
-        await asyncio.sleep(LOOK_S)
+        await next_beat(LOOK_S)

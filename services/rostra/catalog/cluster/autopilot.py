@@ -27,6 +27,7 @@ from rostra.catalog.cluster.absences import Absences
 from rostra.catalog.cluster.member_tracker import MemberTracker
 from rostra.catalog.cluster.server_health import Observation, ServerHealth
 from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.common.beats import next_beat
 from rostra.common.model.autopilot import AutopilotConfiguration, AutopilotState
 from rostra.common.model.members import Member, MemberStatus
 from rostra.common.model.servers import choose_server, cluster_tag, is_server, may_belong_to, server_address
@@ -243,7 +244,7 @@ class Autopilot:
                 await self._look(asyncio.get_running_loop().time())
             except RostraError as error:
                 self._tell(f"raft membership not changed: {error}")
-            await asyncio.sleep(INTERVAL_S)
+            await next_beat(INTERVAL_S)
 
     async def state(self) -> AutopilotState:
         """The configuration and the health of the servers. Raises ``NotLeader`` if this server does not lead."""

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from rostra.catalog.store.store import Store, fold
+from rostra.common.beats import next_beat
 from rostra.common.model.members import Member, MemberChange, MemberChangeKind
 from rostra.common.model.servers import ROLE_TAG, SERVER_ROLE
 from rostra.common.role_clients.gossip import GossipClient, MemberEvent, Members, Settled
@@ -129,8 +130,8 @@ class MemberTracker:
     async def _keep_asking(self) -> None:
         """Raises when gossip does not answer."""
         while True:
-            await asyncio.sleep(ASK_EVERY_S)
-            await self._gossip.get_status(ANSWER_S)
+            await next_beat(ASK_EVERY_S)
+            await self._gossip.check_answers(ANSWER_S)
 
     def _take(self, event: MemberEvent) -> None:
         match event:

@@ -18,6 +18,7 @@ from rostra.catalog.cluster.reconcile import as_member, is_critical, is_missing,
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
 from rostra.catalog.store.store import fold
+from rostra.common.beats import next_beat
 from rostra.common.model.catalog import Node
 from rostra.common.model.members import MAX_MISSING, Member, MemberStatus
 from rostra.common.role_clients.gossip import GossipClient
@@ -61,7 +62,7 @@ class MissingNodes:
         """Runs until cancelled."""
         seen = None
         for turn in itertools.count():
-            await asyncio.sleep(INTERVAL_S)
+            await next_beat(INTERVAL_S)
             if not self._members.is_current:
                 self._overdue = ()
                 continue

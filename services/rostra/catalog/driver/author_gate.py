@@ -6,12 +6,12 @@ authors wait until something else has raised the level of the cluster.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 from collections.abc import Callable
 from typing import Final
 
 from rostra.catalog.core.state import CatalogState
+from rostra.common.beats import next_beat
 from rostra.common.model.authors import AUTHOR_LEVEL, LEADER, Author
 from rostra.common.role_clients.consensus import ConsensusClient
 from rostra.errors import RostraError
@@ -42,4 +42,4 @@ class AuthorGate:
                 with contextlib.suppress(RostraError):
                     if (await self._consensus.get_configuration(LOOK_S)).level >= AUTHOR_LEVEL:
                         changes.has_authors = True
-            await asyncio.sleep(LOOK_S)
+            await next_beat(LOOK_S)

@@ -15,6 +15,7 @@ from typing import Final
 from rostra.catalog import metrics
 from rostra.catalog.core.snapshot import Saver
 from rostra.catalog.core.state import CatalogState
+from rostra.common.beats import next_beat
 from rostra.common.role_clients.consensus import MAX_CHUNK_BYTES, AttachStream, SnapshotStart
 
 log = logging.getLogger("rostra.catalog")
@@ -67,18 +68,20 @@ class Handover:
         while True:
             self._is_pulse_due = True
             self._changed.set()
-            await asyncio.sleep(PULSE_S)
+            await next_beat(PULSE_S)
 
     async def run(self) -> None:
         """Runs until the stream ends."""
         while True:
             await self._changed.wait()
             self._changed.clear()
+            reported = self._reported
             await self._send_report()
             if self._wanted != NOT_WANTED and self._state().applied_index >= self._wanted:
                 self._wanted = NOT_WANTED
                 await self._send_snapshot()
-            await asyncio.sleep(REPORT_PAUSE_S)
+            if self._reported != reported:
+                await asyncio.sleep(REPORT_PAUSE_S)
 
     async def _send_report(self) -> None:
         index = self._state().applied_index

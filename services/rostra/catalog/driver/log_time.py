@@ -11,6 +11,7 @@ from typing import Final
 from rostra.catalog.driver.command_writer import CommandWriter
 from rostra.catalog.driver.driver import CatalogDriver
 from rostra.catalog.driver.leadership import LeadershipWatch
+from rostra.common.beats import next_beat
 from rostra.common.durations import format_duration
 from rostra.common.model.changes import CommandGroup
 from rostra.common.telemetry import troubles
@@ -45,7 +46,7 @@ class LogTimeKeeper:
         seen_index, seen_at = 0, clock()
         try:
             while True:
-                await asyncio.sleep(LOOK_S)
+                await next_beat(LOOK_S)
                 state, current = self._driver.state, self._leadership.current
                 if state.applied_index != seen_index:
                     seen_index, seen_at = state.applied_index, clock()

@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from rostra.catalog.serving.datacenters import ConnectElsewhere
 from rostra.common.access.modes import AccessMode, disagreement
+from rostra.common.beats import until_beat_s
 from rostra.common.model.identity import Identity
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient
 from rostra.common.role_clients.consensus import Configuration, ConsensusClient, RaftMember
@@ -128,7 +129,7 @@ class ServerAgreement:
                     else:
                         log.info("this catalog serves requests again")
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(INTERVAL_S if self._has_list else RETRY_S):
+                    async with asyncio.timeout(until_beat_s(INTERVAL_S if self._has_list else RETRY_S)):
                         await self._wake.wait()
 
     def _take(self, configuration: Configuration, *, has_joined: bool) -> None:

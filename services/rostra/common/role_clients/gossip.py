@@ -135,6 +135,10 @@ class GossipClient:
         self._stub = GossipServiceStub(channel)
         self._hello = make_hello(identity or Identity("", "", ""), role)
 
+    async def check_answers(self, timeout_s: float) -> None:
+        """Raises unless gossip answers in time. The cost does not grow with its members."""
+        await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(without_pools=True), timeout=timeout_s))
+
     async def get_status(self, timeout_s: float = HOLD_S) -> GossipStatus:
         """The identity of the node, and the status of its pools."""
         answer = await answer_of(self._stub.GetStatus(gossip_pb2.GetStatusRequest(), timeout=timeout_s))

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from rostra.common.beats import next_beat
 from rostra.common.model.identity import Identity
 from rostra.common.model.servers import server_address
 from rostra.common.rpc.channels import Connector
@@ -167,7 +168,7 @@ class ConsensusRole:
         RAFT.watch("server.isLeader", lambda: float(core.term_confirmed))
         replication = Replication()
         while True:
-            await asyncio.sleep(CONTACT_S)
+            await next_beat(CONTACT_S)
             replication.record(core.progress)
             age_s = consensus.quorum_contact_s()
             if age_s is not None:
@@ -178,7 +179,7 @@ class ConsensusRole:
         server whose address is in the Raft configuration; the other one must end."""
         since = math.inf
         while True:
-            await asyncio.sleep(CONTACT_S)
+            await next_beat(CONTACT_S)
             now, duplicate = asyncio.get_running_loop().time(), self._servers.duplicate()
             member = self.consensus.core.configuration.by_id.get(self.consensus.core.id)
             if duplicate is None or (member is not None and member.address == self._settings.server_address):

@@ -8,6 +8,7 @@ import zlib
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Any, Final
 
+from rostra.common.beats import until_beat_s
 from rostra.common.model.consensus import Committed
 from rostra.common.model.identity import Identity
 from rostra.common.rpc.deadlines import Deadlines
@@ -251,7 +252,7 @@ class ConsensusServicer(consensus_pb2_grpc.ConsensusServiceServicer):
         try:
             while True:
                 # Without a change, the state is repeated every second, so that a reader knows the age of the last contact.
-                await asyncio.wait([coming], timeout=CONTACT_S)
+                await asyncio.wait([coming], timeout=until_beat_s(CONTACT_S))
                 if coming.done():
                     coming.result()
                     coming = asyncio.ensure_future(anext(changes))

@@ -11,6 +11,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from typing import Final, TypeAlias
 
+from rostra.common.beats import next_beat
 from rostra.common.telemetry import troubles
 from rostra.consensus.core.model import PeerId
 from rostra.consensus.core.quorum import majority
@@ -53,7 +54,7 @@ class Succession:
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:
-                    await asyncio.sleep(LOOK_S)
+                    await next_beat(LOOK_S)
                     self._engine.state_machines.look(asyncio.get_running_loop().time())
                     self._report_trouble()
                     if (part := self._reason()) is None:

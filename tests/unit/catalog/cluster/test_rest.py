@@ -37,7 +37,7 @@ async def resting_server(size, *, leads=True):
         for command in commands:
             await world.role.writes.write(command)
     world.consensus.lead(2, here=leads)
-    await asyncio.sleep(RECONCILE_S + 1)
+    await asyncio.sleep(RECONCILE_S + 1.1)  # between two beats
     try:
         yield world
     finally:
@@ -49,7 +49,7 @@ async def resting_server(size, *, leads=True):
 async def test_work_at_rest_does_not_grow_with_the_catalog(*, leads):
     async def lines(size):
         async with resting_server(size, leads=leads):
-            with counted_lines() as count:
+            with counted_lines("rostra.") as count:  # the lines of asyncio depend on the order of equal timers
                 await asyncio.sleep(RECONCILE_S)
             return count()
 
