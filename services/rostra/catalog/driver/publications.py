@@ -20,6 +20,7 @@ from rostra.catalog.store.topic_types import normalized, topic_entry
 from rostra.catalog.store.visibility import limited
 from rostra.common.access.caller import Caller
 from rostra.common.model.topics import ACCESS_TOPIC, SOME_SESSIONS, Entry, Topic
+from rostra.common.rpc.time_slices import TimeSlice
 
 AccessListener: TypeAlias = Callable[[int, Collection[str] | None], None]
 """Gets the log index of a change of access control, and the keys of ``ACCESS_TOPIC`` that changed; None: everything may have changed."""
@@ -53,6 +54,8 @@ class Publications:
         self._waiting: dict[Topic, set[asyncio.Future[None]]] = {}
         self._watched_keys = WatchedKeys()
         self._changed: dict[Topic, dict[str, int]] = {}
+        self._loading: dict[Topic, TopicParts] = {}
+        """Topics with feeds that wait for their entries, in the order of their next slices."""
         self.on_access_change: AccessListener = lambda index, keys: None
 
     def __len__(self) -> int:
@@ -64,7 +67,7 @@ class Publications:
     def open(self, topic: Topic, caller: Caller | None) -> Feed: ...
     def open(self, topic: Topic, caller: Caller | None = None) -> Feed:
         """The feed of what the caller may see of that topic; without a caller, of everything. Listen to it before the next call. Raises
-        ``Busy`` if there is no room for it."""
+        ``Busy`` if there is no room for it. The feed of a large topic gets its entries in later turns of the event loop."""
         self._trim()
         topic = normalized(topic)
         seen = topic if caller is None else limited(topic, caller)
@@ -78,7 +81,26 @@ class Publications:
             self._topics[topic], self._feeds[seen] = parts, feed
             self._watched_keys.add(topic)
             self._measure(topic)
+            self._load_later(parts)
         return feed
+
+    def _load_later(self, parts: TopicParts) -> None:
+        if parts.is_loading:
+            if not self._loading:
+                asyncio.get_running_loop().call_soon(self._load_slice)
+            self._loading[parts.topic] = parts
+
+    def _load_slice(self) -> None:
+        """The topics take turns. Between two callbacks, all changes have been published."""
+        parts, time_slice = self._loading.pop(next(iter(self._loading))), TimeSlice()
+        if self._loading:
+            asyncio.get_running_loop().call_soon(self._load_slice)
+        while parts.is_loading:
+            parts.load_step()
+            if time_slice.is_over():
+                break
+        self._load_later(parts)
+        self.count(parts.topic)
 
     def count(self, topic: Topic) -> None:
         """Takes note that the publishers of a topic may have grown."""
@@ -133,6 +155,7 @@ class Publications:
         self._changed = {}
         for parts in self._topics.values():
             parts.reload()
+            self._load_later(parts)
         self.on_access_change(state.topics.of(ACCESS_TOPIC), None)
         for topic in tuple(self._waiting):
             self._wake(topic)

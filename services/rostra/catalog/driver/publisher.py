@@ -82,7 +82,7 @@ class _Watched:
 
 class Publisher(_Watched):
     """Publishes one topic. ``index`` is the log index of the last published change, deletions included. ``hides``: the topic has further
-    entries, which the watchers may not see."""
+    entries, which the watchers may not see. ``is_loading``: it has no entries yet, and nothing may be pulled."""
 
     def __init__(
         self,
@@ -97,13 +97,15 @@ class Publisher(_Watched):
         super().__init__()
         self.topic = topic
         self.hides = False
+        self.is_loading = False
         self._own_size = TOPIC_BYTES + name_bytes(topic)
         self._encode = encode
         self._ring_deltas = ring_deltas
         self._ring_bytes = ring_bytes
         self.index: int = index
         self._ring_size: int = 0
-        self._load(index, entries)
+        self._entries = {entry.key: entry for entry in entries}
+        self.drop_past()
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -146,7 +148,18 @@ class Publisher(_Watched):
 
     def reset(self, index: int, entries: Iterable[Entry]) -> None:
         """Replaces the whole topic. Every watcher will pull a snapshot."""
-        self._load(index, entries)
+        self.take(index, {entry.key: entry for entry in entries})
+
+    def take(self, index: int, entries: dict[str, Entry]) -> None:
+        """``reset`` without a copy. It ends the loading."""
+        self.index, self._entries, self.is_loading = index, entries, False
+        self.drop_past()
+        self._tell()
+
+    def unload(self) -> None:
+        """Drops the entries until ``take`` brings others."""
+        self._entries, self.is_loading = {}, True
+        self.drop_past()
         self._tell()
 
     def after(self, index: int) -> Sequence[EncodedDelta] | None:
@@ -155,6 +168,8 @@ class Publisher(_Watched):
 
     def catch_up(self, index: int) -> Sequence[EncodedDelta] | None:
         """Like ``after``. But if the deltas are large or gone, returns a single one without the values that were overwritten."""
+        if self.is_loading:
+            return None
         deltas = self.after(index)
         if deltas is not None and (len(deltas) < 2 or sum(len(delta.entries) for delta in deltas) <= MAX_PART_BYTES):
             return deltas
@@ -224,11 +239,6 @@ class Publisher(_Watched):
             key, (self._latest_floor, _, _) = self._latest.popitem(last=False)
             self._latest_size -= len(key)
 
-    def _load(self, index: int, entries: Iterable[Entry]) -> None:
-        self.index = index
-        self._entries = {entry.key: entry for entry in entries}
-        self.drop_past()
-
     def _drop_ring(self) -> None:
         self._ring: list[EncodedDelta] = []
         self._ring_floor = self.index
@@ -253,6 +263,12 @@ class Audience(_Watched):
         """Continues with a copy of the present origin."""
         self._leave()
         self.origin, self._leave = origin, origin.listen(self._tell)
+
+    def begin_again(self, origin: Publisher) -> None:
+        """Continues with an origin whose past is not that of this audience."""
+        self.move(origin)
+        self._since = origin.index
+        self._tell()
 
     def close(self) -> None:
         self._leave()

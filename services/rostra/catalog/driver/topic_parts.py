@@ -2,6 +2,8 @@
 
 Visible sets that hide the same entries share a part. When a change brings an entry that only some of them may see, the part is divided
 before the change is published. Their watchers do not notice that.
+
+The feeds of a large topic are loaded in steps, one feed after the other. Each waits with an empty publisher until it has its entries.
 """
 
 from __future__ import annotations
@@ -13,8 +15,9 @@ from typing import Final
 from msgspec import Struct, field
 
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.driver.publisher import Audience, Encode, Publisher, Snapshot
+from rostra.catalog.driver.publisher import Audience, Encode, Feed, Publisher, Snapshot
 from rostra.catalog.store.topic_types import changed_key_entries, key_entries, topic_entries
+from rostra.catalog.store.topic_walks import in_key_order, is_large, walk
 from rostra.catalog.store.visibility import rules_below, sees_key, shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.proto_topics import entry_to_proto
@@ -58,15 +61,26 @@ class _Part(Struct, eq=False):
 
 
 class TopicParts:
-    """``state`` returns the present state. All its changes must have been published before a method ``open…`` is called."""
+    """``state`` returns the present state. All its changes must have been published before a method ``open…`` is called. While
+    ``is_loading``, the caller must call ``load_step`` again and again, likewise."""
 
-    __slots__ = ("_parts", "_state", "_whole", "topic")
+    __slots__ = ("_meanwhile", "_parts", "_state", "_steps", "_unloaded", "_whole", "topic")
 
     def __init__(self, topic: Topic, state: Callable[[], CatalogState]) -> None:
         self.topic = topic
         self._state = state
         self._whole: Publisher | None = None
         self._parts: list[_Part] = []
+        self._unloaded: dict[Feed, Caller | None] = {}
+        """The feeds that wait for their entries, with a caller for each audience."""
+        self._steps: Iterator[None] | None = None
+        """Loads the first of them."""
+        self._meanwhile: dict[str, Entry] = {}
+        """The entries that changed since these steps began."""
+
+    @property
+    def is_loading(self) -> bool:
+        return bool(self._unloaded)
 
     @property
     def publishers(self) -> list[Publisher]:
@@ -80,11 +94,21 @@ class TopicParts:
 
     def open_whole(self) -> Publisher:
         """Creates the publisher of all entries."""
-        self._whole = self._key_publisher(None) if self.topic.kind in KEY_KINDS else self._publisher(self._entries())
+        if is_large(self._state().store, self.topic):
+            self._whole = self._empty_publisher()
+            self._unloaded[self._whole] = None
+        else:
+            self._whole = self._key_publisher(None) if self.topic.kind in KEY_KINDS else self._publisher(self._entries())
         return self._whole
 
     def open_part(self, seen: Topic, caller: Caller, *, has_room: bool) -> Audience:
         """Adds the visible set of a caller. Raises ``Busy`` if that needs another copy of entries, and there is no room for it."""
+        if is_large(self._state().store, self.topic):
+            if not has_room:
+                raise Busy(NO_ROOM, retry_after_s=1.0)
+            audience = Audience(seen, self._empty_publisher())
+            self._unloaded[audience] = caller
+            return audience
         if self.topic.kind in KEY_KINDS:
             rules = rules_below(self.topic, caller)
             part = next((part for part in self._parts if part.rules == rules), None) or _Part(self._key_publisher(caller), rules=rules)
@@ -104,19 +128,71 @@ class TopicParts:
 
     def close(self, feed: Publisher | Audience) -> bool:
         """Removes what a method ``open…`` returned. Returns whether it was the last."""
-        if isinstance(feed, Audience):
-            part = next(part for part in self._parts if feed in part.members)
-            del part.members[feed]
-            feed.close()
-            if not part.members:
-                self._parts.remove(part)
-        else:
+        if feed is next(iter(self._unloaded), None):
+            self._stop_steps()
+        if isinstance(feed, Publisher):
             self._whole = None
-        return self._whole is None and not self._parts
+        else:
+            feed.close()
+            if feed not in self._unloaded:
+                part = next(part for part in self._parts if feed in part.members)
+                del part.members[feed]
+                if not part.members:
+                    self._parts.remove(part)
+        self._unloaded.pop(feed, None)
+        return self._whole is None and not self._parts and not self._unloaded
+
+    def load_step(self) -> None:
+        """Does a few microseconds of the loading."""
+        if self._steps is None:
+            self._steps = self._load(*next(iter(self._unloaded.items())))
+        next(self._steps, None)
+
+    def _load(self, feed: Feed, caller: Caller | None) -> Iterator[None]:
+        state, entries, hidden = self._state(), dict[str, Entry](), set[str]()
+
+        def add(entry: Entry) -> None:
+            if caller is None or shows(self.topic, entry, caller, state.store):
+                entries[entry.key] = entry
+            else:
+                hidden.add(entry.key)
+
+        for entry in in_key_order(walk(state.store, state.topics, self.topic)):  # then each snapshot finds them sorted
+            if entry is not None:
+                add(entry)
+            yield
+        for key, entry in self._meanwhile.items():
+            entries.pop(key, None)
+            hidden.discard(key)
+            if entry.value is not None:
+                add(entry)
+        del self._unloaded[feed]
+        self._stop_steps()
+        self._install(feed, caller, entries, hidden)
+
+    def _install(self, feed: Feed, caller: Caller | None, entries: dict[str, Entry], hidden: set[str]) -> None:
+        index = self._state().topics.of(self.topic)
+        if isinstance(feed, Publisher):
+            feed.take(index, entries)
+            return
+        assert caller is not None
+        part = next((part for part in self._parts if part.hidden == hidden), None)
+        if part is None:
+            part = _Part(feed.origin, hidden)
+            self._parts.append(part)
+            self._note_hidden(part)
+            part.publisher.take(index, entries)
+        part.members[feed] = caller
+        feed.begin_again(part.publisher)
+
+    def _stop_steps(self) -> None:
+        self._steps, self._meanwhile = None, {}
 
     def publish(self, index: int, entries: Sequence[Entry]) -> None:
         """Publishes changed entries of a topic that is not of keys."""
-        if self._whole is not None:
+        if self._steps is not None:
+            self._meanwhile.update((entry.key, entry) for entry in entries)
+        if self._whole is not None and not self._whole.is_loading:
             self._whole.publish(index, entries)
         for part, shown in self._divided(entries):
             visible = []
@@ -155,6 +231,9 @@ class TopicParts:
         if self.topic.kind in KEY_KINDS:
             self.publish_keys(index, None)
             return
+        if self._unloaded or is_large(self._state().store, self.topic):
+            self._unload()
+            return
         entries = self._entries()
         if self._whole is not None:
             self._whole.reset(index, entries)
@@ -162,6 +241,17 @@ class TopicParts:
             part.hidden = {entry.key for entry, is_shown in zip(entries, shown, strict=True) if not is_shown}
             self._note_hidden(part)
             part.publisher.reset(index, (entry for entry in entries if entry.key not in part.hidden))
+
+    def _unload(self) -> None:
+        self._stop_steps()
+        if self._whole is not None:
+            self._unloaded[self._whole] = None
+            self._whole.unload()
+        parts, self._parts = self._parts, []
+        for part in parts:
+            for audience, caller in part.members.items():
+                self._unloaded[audience] = caller
+                audience.begin_again(self._empty_publisher())
 
     def _divided(self, entries: Sequence[Entry]) -> Iterator[tuple[_Part, tuple[bool, ...]]]:
         """Yields each part, and which of the entries it shows. First divides a part whose members do not agree on that."""
@@ -190,6 +280,11 @@ class TopicParts:
 
     def _publisher(self, entries: Iterable[Entry]) -> Publisher:
         return Publisher(self.topic, self._state().topics.of(self.topic), entries, encode_entry)
+
+    def _empty_publisher(self) -> Publisher:
+        publisher = self._publisher(())
+        publisher.unload()
+        return publisher
 
     def _key_publisher(self, caller: Caller | None) -> Publisher:
         topic, state = self.topic, self._state

@@ -9,6 +9,7 @@
 ``effects``        which nodes, instances and checks a command changes in the eyes of people
 ``changes``        the latest of these effects, beside the replicated state; ``standing`` has the counts for the web console
 ``topic_types``    registry: one row for each type of topic
+``topic_walks``    reads a large topic in short steps
 ``topic_indexes``  the log index at which each topic last changed
 ``visibility``     what a caller may see of a topic
 """

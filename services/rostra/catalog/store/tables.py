@@ -6,9 +6,10 @@ while entries are applied.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from itertools import islice
-from typing import Generic, Protocol, TypeAlias, TypeVar
+from typing import Any, Generic, Protocol, TypeAlias, TypeVar
 
 from sortedcontainers import SortedList
 
@@ -92,6 +93,27 @@ class Table(Generic[K, R]):
         """All keys and records at the time of the call, in order. The copy takes 2 ms for 100,000 records."""
         records = self._records.copy()
         return ((key, records[key]) for key in self.keys())
+
+    def frozen(self) -> FrozenTable[K, R]:
+        """The same copy, for look-ups."""
+        return FrozenTable(self._records.copy(), self.keys())
+
+
+class FrozenTable(Generic[K, R]):
+    """A table as it was at one time."""
+
+    __slots__ = ("_order", "_records")
+
+    def __init__(self, records: dict[K, R], order: list[Any]) -> None:
+        self._records = records
+        self._order = order
+
+    def __getitem__(self, key: K) -> R:
+        return self._records[key]
+
+    def between(self, first: Any, last: Any) -> Iterator[R]:
+        """As ``Table.between``."""
+        return map(self._records.__getitem__, self._order[bisect_left(self._order, first) : bisect_left(self._order, last)])
 
 
 Key: TypeAlias = tuple[str, str]

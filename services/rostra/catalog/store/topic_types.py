@@ -157,7 +157,11 @@ def _services(store: Store, indexes: TopicIndexes, name: str) -> Iterator[Entry]
 
 
 def _checks(store: Store, indexes: TopicIndexes, state: str) -> Iterator[Entry]:
-    return (Entry(check_key(check.node, check.check_id), check.modify_index, check) for check in checks_in(store, state))
+    return map(check_entry, checks_in(store, state))
+
+
+def check_entry(check: Check) -> Entry:
+    return Entry(check_key(check.node, check.check_id), check.modify_index, check)
 
 
 def _check(store: Store, state: str, key: str) -> Check | None:
@@ -171,9 +175,12 @@ def _check(store: Store, state: str, key: str) -> Check | None:
 
 
 def _instances(store: Store, indexes: TopicIndexes, service: str) -> Iterator[Entry]:
-    for instance in store.instances(service):
-        index = max(instance.node.modify_index, instance.service.modify_index, *map(_MODIFY_INDEX, instance.checks))
-        yield Entry(instance_key(instance.node.name, instance.service.id), index, instance)
+    return map(instance_entry, store.instances(service))
+
+
+def instance_entry(instance: ServiceInstance) -> Entry:
+    index = max(instance.node.modify_index, instance.service.modify_index, *map(_MODIFY_INDEX, instance.checks))
+    return Entry(instance_key(instance.node.name, instance.service.id), index, instance)
 
 
 def _instance(store: Store, service: str, key: str) -> ServiceInstance | None:

@@ -101,9 +101,9 @@ class _Line:
 class _WatchedTopic:
     """One topic on the stream. It is live unless it waits in its line; ``cursor`` is then the index up to which it has been sent.
     ``snapshot`` is the snapshot in progress. ``may_share``: messages may be for other subscriptions too. ``example_of`` is the publisher
-    whose entries other subscriptions may take from this one."""
+    whose entries other subscriptions may take from this one. ``resume_index`` is the one that was offered while the feed was loading."""
 
-    __slots__ = ("cursor", "example_of", "feed", "forget", "line", "may_share", "snapshot")
+    __slots__ = ("cursor", "example_of", "feed", "forget", "line", "may_share", "resume_index", "snapshot")
 
     def __init__(self, feed: Feed, line: _Line, forget: Callable[[], None], *, may_share: bool) -> None:
         self.feed = feed
@@ -111,6 +111,7 @@ class _WatchedTopic:
         self.forget = forget
         self.may_share = may_share
         self.cursor = 0
+        self.resume_index: int | None = None
         self.snapshot: Snapshot | None = None
         self.example_of: Publisher | None = None
 
@@ -165,13 +166,18 @@ class WatchState:
         line.long_name_bytes += name_bytes(feed.topic)
         forget = feed.listen(lambda: self._mark(number))
         subscription = self._subscriptions[number] = _WatchedTopic(feed, line, forget, may_share=may_share and number != 0)
-        if resume_index is not None and feed.catch_up(resume_index) is not None:
-            subscription.cursor = resume_index
-            self._answers.append(SendResumed(number, feed.origin.index))
-            self._mark(number)
-        else:
+        if not self._resume(number, subscription, resume_index):
+            subscription.resume_index = resume_index if feed.origin.is_loading else None
             line.waiting[number] = subscription
             self._wake()
+        return True
+
+    def _resume(self, number: int, subscription: _WatchedTopic, index: int | None) -> bool:
+        if index is None or subscription.feed.catch_up(index) is None:
+            return False
+        subscription.cursor = index
+        self._answers.append(SendResumed(number, subscription.feed.origin.index))
+        self._mark(number)
         return True
 
     def replace(self, number: int, feed: Feed) -> None:
@@ -290,7 +296,7 @@ class WatchState:
                     self._subscriptions[number].cursor = deltas[-1].index
 
     def _recover(self, number: int, subscription: _WatchedTopic) -> None:
-        subscription.snapshot = None
+        subscription.snapshot = subscription.resume_index = None
         subscription.line.waiting[number] = subscription
         self._recovering[number] = None
         self._end_example(number, subscription)
@@ -333,8 +339,14 @@ class WatchState:
         return replace(send, receipt=self._last_receipt)
 
     def _next_part(self, number: int, subscription: _WatchedTopic) -> SendPart | None:
-        """Returns None while the subscription waits for another one, which will have the same entries."""
+        """Returns None if the subscription resumes, and while it waits: for its feed, or for another one that gets the same entries."""
         origin, visible_set = subscription.feed.origin, subscription.feed.topic.visible_set
+        if origin.is_loading and subscription.snapshot is None:
+            return None
+        resume_index, subscription.resume_index = subscription.resume_index, None
+        if self._resume(number, subscription, resume_index):
+            del subscription.line.waiting[number]
+            return None
         if subscription.snapshot is None and subscription.may_share and visible_set:
             like = self._examples.get(origin, 0)
             example = self._subscriptions.get(like) if like else None

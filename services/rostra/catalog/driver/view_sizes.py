@@ -1,0 +1,48 @@
+"""Estimates the memory of a view before anything is built or sent for it (``Subscribe.max_bytes``)."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from statistics import median_low
+from typing import Final, TypeVar
+
+from rostra.catalog.store.store import Store
+from rostra.catalog.store.topic_types import check_entry, instance_entry
+from rostra.catalog.store.topic_walks import STATES, count_entries, is_large
+from rostra.catalog.store.visibility import shows
+from rostra.common.access.caller import Caller
+from rostra.common.model.topics import Entry, Topic, TopicKind, node_key, weight
+
+SAMPLE: Final = 32
+"""Entries that stand for a topic."""
+
+T = TypeVar("T")
+
+
+def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> int:
+    """About how much the entries weigh that the caller may see; 0 for a topic that is not large. A few heavy entries do not count: the
+    hub finds out about them itself."""
+    if not is_large(store, topic):
+        return 0
+    sample = _sample(store, topic)
+    weights = [weight(entry) for entry in sample if caller is None or shows(topic, entry, caller, store)]
+    return median_low(weights) * count_entries(store, topic) * len(weights) // len(sample) if weights else 0
+
+
+def _sample(store: Store, topic: Topic) -> list[Entry]:
+    match topic.kind:
+        case TopicKind.NODES:
+            return [Entry(node_key(name), 0, store.node(name)) for name in _spread(store.nodes.keys())]
+        case TopicKind.SERVICES:
+            return [Entry(name, 0, store.summary(name)) for name in _spread(list(store.name_uses))]
+        case TopicKind.SERVICE:
+            return [instance_entry(found) for key in _spread(store.instance_keys(topic.name)) if (found := store.instance(key))]
+        case TopicKind.CHECKS:
+            checks, status = store.checks.values(), STATES.get(topic.name)
+            return list(map(check_entry, _spread(checks if status is None else [check for check in checks if check.status is status])))
+        case _:
+            return []
+
+
+def _spread(items: Sequence[T]) -> Sequence[T]:
+    return items[:: len(items) // SAMPLE or 1]

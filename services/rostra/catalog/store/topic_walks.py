@@ -1,0 +1,106 @@
+"""Reads a large topic in short steps, between which the state may change. Pure.
+
+A walk begins with shallow copies of the tables, so it shows the topic as it was then. It yields None for a step without an entry.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import attrgetter, itemgetter
+from typing import Final, TypeAlias
+
+from rostra.catalog.store.store import Store, fold, without_coordinate
+from rostra.catalog.store.tables import FrozenTable, Key
+from rostra.catalog.store.topic_indexes import TopicIndexes
+from rostra.catalog.store.topic_types import ANY, check_entry, instance_entry, topic_entries
+from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
+from rostra.common.model.topics import Entry, Topic, TopicKind, node_key
+
+Steps: TypeAlias = Iterator[Entry | None]
+
+AT_ONCE: Final = 1000
+"""Most entries that are built or sorted in one step. They take about 5 ms."""
+
+STATES: Final = {status.value: status for status in HealthStatus}
+_KEY: Final = attrgetter("key")
+
+
+def count_entries(store: Store, topic: Topic) -> int:
+    """The number of entries of a topic that can be walked; 0 for any other."""
+    match topic.kind:
+        case TopicKind.NODES:
+            return len(store.nodes)
+        case TopicKind.SERVICES:
+            return len(store.name_uses)
+        case TopicKind.SERVICE:
+            return len(store.instance_keys(topic.name))
+        case TopicKind.CHECKS if topic.name == ANY:
+            return len(store.checks)
+        case TopicKind.CHECKS if topic.name in STATES:
+            return store.count_checks_in(STATES[topic.name])
+        case TopicKind.SESSIONS:
+            return len(store.sessions)
+        case _:
+            return 0
+
+
+def is_large(store: Store, topic: Topic) -> bool:
+    """Whether the entries of a topic are too many for one step."""
+    return count_entries(store, topic) > AT_ONCE
+
+
+def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
+    """The entries that the topic has at the time of the call, in any order."""
+    if not is_large(store, topic):
+        return iter(topic_entries(store, indexes, topic))
+    match topic.kind:
+        case TopicKind.NODES:
+            return (Entry(node_key(node.name), node.modify_index, without_coordinate(node)) for _, node in store.nodes.capture())
+        case TopicKind.SERVICES:
+            return _services(store, indexes, topic)
+        case TopicKind.SERVICE:
+            return _instances(store.instance_keys(topic.name), store.nodes.frozen(), store.services.frozen(), store.checks.frozen())
+        case TopicKind.CHECKS:
+            status = STATES.get(topic.name)
+            return (check_entry(check) if status is None or check.status is status else None for _, check in store.checks.capture())
+        case _:
+            return (Entry(session.id, session.modify_index, session) for _, session in store.sessions.capture())
+
+
+def in_key_order(steps: Iterable[Entry | None]) -> Steps:
+    """The same entries, sorted. The first one comes after all of ``steps`` were taken."""
+    runs: list[list[Entry]] = [[]]
+    for entry in steps:
+        yield None
+        if entry is not None:
+            if len(runs[-1]) >= AT_ONCE:
+                runs[-1].sort(key=_KEY)
+                runs.append([])
+            runs[-1].append(entry)
+    runs[-1].sort(key=_KEY)
+    yield from heapq.merge(*runs, key=_KEY)
+
+
+def _services(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
+    uses = [(name, tuple(use.tags), use.instances) for name, use in store.name_uses.items()]
+    changed, floor, latest = indexes.capture()[0], indexes.floor, indexes.of(topic)
+    return (
+        Entry(name, min(changed.get(Topic(TopicKind.SERVICE, fold(name)), floor), latest), ServiceSummary(name, tuple(sorted(tags)), count))
+        for name, tags, count in uses
+    )
+
+
+def _instances(
+    keys: Sequence[Key], nodes: FrozenTable[str, Node], services: FrozenTable[Key, Service], checks: FrozenTable[Key, Check]
+) -> Steps:
+    for name, on_node in groupby(keys, itemgetter(0)):
+        node = without_coordinate(nodes[name])
+        assert node is not None
+        checks_of: dict[str, list[Check]] = {}
+        for check in checks.between((name, ""), (f"{name}\0", "")):
+            checks_of.setdefault(fold(check.service_id), []).append(check)
+            yield None
+        for key in on_node:
+            yield instance_entry(ServiceInstance(node, services[key], (*checks_of.get("", ()), *checks_of.get(key[1], ()))))
