@@ -27,7 +27,7 @@ from rostra.gateway.settings import GatewaySettings
 def build_table(backends: Backends, settings: GatewaySettings) -> tuple[Table, Reads]:
     """The routes, and the reads that answer from the views of this datacenter."""
     nodes = NodeCoordinates(backends.gossip, backends.catalog, backends.callers)
-    reads = Reads(backends.reader, nodes, settings)
+    reads = Reads(backends.reader, backends.lists, nodes, settings)
     context, table = Context(backends, settings, reads.query_slots), Table()
     catalog = AllDatacenters(context, reads)
     table.add(discovery.routes(context, catalog))

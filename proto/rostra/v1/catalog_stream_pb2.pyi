@@ -137,6 +137,34 @@ PLACE_RELATION_OTHER: PlaceRelation.ValueType  # 4
 """The log was put back, as the leader has confirmed. The client must drop all that it has, and must not resume."""
 Global___PlaceRelation: _TypeAlias = PlaceRelation  # noqa: Y015
 
+class _FilterFields:
+    ValueType = _typing.NewType("ValueType", _builtins.int)
+    V: _TypeAlias = ValueType  # noqa: Y015
+
+class _FilterFieldsEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_FilterFields.ValueType], _builtins.type):
+    DESCRIPTOR: _descriptor.EnumDescriptor
+    FILTER_FIELDS_UNSPECIFIED: _FilterFields.ValueType  # 0
+    """Those of the topic's entries."""
+    FILTER_FIELDS_CATALOG_SERVICE: _FilterFields.ValueType  # 1
+    """Those of an item of /v1/catalog/service. For a service, and for the list of services, which then has only the tags of the instances
+    that meet the conditions.
+    """
+    FILTER_FIELDS_CHECK: _FilterFields.ValueType  # 2
+    """Those of a check. For a service: each instance has only its own checks that match."""
+
+class FilterFields(_FilterFields, metaclass=_FilterFieldsEnumTypeWrapper):
+    """FilterFields says which fields a filter expression names."""
+
+FILTER_FIELDS_UNSPECIFIED: FilterFields.ValueType  # 0
+"""Those of the topic's entries."""
+FILTER_FIELDS_CATALOG_SERVICE: FilterFields.ValueType  # 1
+"""Those of an item of /v1/catalog/service. For a service, and for the list of services, which then has only the tags of the instances
+that meet the conditions.
+"""
+FILTER_FIELDS_CHECK: FilterFields.ValueType  # 2
+"""Those of a check. For a service: each instance has only its own checks that match."""
+Global___FilterFields: _TypeAlias = FilterFields  # noqa: Y015
+
 @_typing.final
 class WriteRequest(_message.Message):
     """WriteRequest is one message of the stream."""
@@ -665,6 +693,7 @@ class Subscribe(_message.Message):
     DATACENTER_FIELD_NUMBER: _builtins.int
     VISIBLE_SET_FIELD_NUMBER: _builtins.int
     MAY_SHARE_FIELD_NUMBER: _builtins.int
+    MAX_BYTES_FIELD_NUMBER: _builtins.int
     ONCE_FIELD_NUMBER: _builtins.int
     subscription: _builtins.int
     """Chosen by the client, unique on the stream."""
@@ -680,6 +709,8 @@ class Subscribe(_message.Message):
     """The visible_set of the view that resumes. If the token may see something else now, the server sends a snapshot."""
     may_share: _builtins.bool
     """Whether the server may use TopicSnapshot.like and TopicDelta.also for this subscription."""
+    max_bytes: _builtins.int
+    """The server refuses a large topic with Busy if it estimates that an agent's copy needs more memory than this. 0: no limit. Since 0.5."""
     once: _builtins.bool
     """The client needs only the present content of a service or node. The server may then answer with a single message that has `once`, and
     keep no subscription. Otherwise, as for a large topic, this is a subscription like any other.
@@ -699,11 +730,12 @@ class Subscribe(_message.Message):
         datacenter: _builtins.str = ...,
         visible_set: _builtins.str = ...,
         may_share: _builtins.bool = ...,
+        max_bytes: _builtins.int = ...,
         once: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["topic", b"topic"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["datacenter", b"datacenter", "max_bytes", b"max_bytes", "may_share", b"may_share", "once", b"once", "resume_cluster_id", b"resume_cluster_id", "resume_index", b"resume_index", "subscription", b"subscription", "token", b"token", "topic", b"topic", "visible_set", b"visible_set"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1486,3 +1518,135 @@ class CheckMembersResponse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___CheckMembersResponse: _TypeAlias = CheckMembersResponse  # noqa: Y015
+
+@_typing.final
+class ListTopicRequest(_message.Message):
+    """ListTopicRequest selects entries of a topic."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    HEADER_FIELD_NUMBER: _builtins.int
+    OPTIONS_FIELD_NUMBER: _builtins.int
+    TOPIC_FIELD_NUMBER: _builtins.int
+    FIELDS_FIELD_NUMBER: _builtins.int
+    NODE_META_FIELD_NUMBER: _builtins.int
+    TAGS_FIELD_NUMBER: _builtins.int
+    PASSING_ONLY_FIELD_NUMBER: _builtins.int
+    WAN_ADDRESSES_FIELD_NUMBER: _builtins.int
+    ONLY_IF_LARGE_FIELD_NUMBER: _builtins.int
+    fields: Global___FilterFields.ValueType
+    """What the filter is about."""
+    passing_only: _builtins.bool
+    """For a service: all checks of each instance pass."""
+    wan_addresses: _builtins.bool
+    """Nodes and services have their address with the tag "wan", also for the filter."""
+    only_if_large: _builtins.bool
+    """For a topic with few entries, the only answer has is_small."""
+    @_builtins.property
+    def header(self) -> _common_pb2.RequestHeader:
+        """Datacenter, deadline, trace."""
+
+    @_builtins.property
+    def options(self) -> _common_pb2.ReadOptions:
+        """Consistency, blocking, filter."""
+
+    @_builtins.property
+    def topic(self) -> Global___Topic:
+        """The nodes, the services, one service, or the checks in a state."""
+
+    @_builtins.property
+    def node_meta(self) -> _containers.RepeatedCompositeFieldContainer[Global___MetaPair]:
+        """The node of each entry has all of these."""
+
+    @_builtins.property
+    def tags(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """For a service: each instance has all of these tags, in any case."""
+
+    def __init__(
+        self,
+        *,
+        header: _common_pb2.RequestHeader | None = ...,
+        options: _common_pb2.ReadOptions | None = ...,
+        topic: Global___Topic | None = ...,
+        fields: Global___FilterFields.ValueType = ...,
+        node_meta: _abc.Iterable[Global___MetaPair] | None = ...,
+        tags: _abc.Iterable[_builtins.str] | None = ...,
+        passing_only: _builtins.bool = ...,
+        wan_addresses: _builtins.bool = ...,
+        only_if_large: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["header", b"header", "options", b"options", "topic", b"topic"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["fields", b"fields", "header", b"header", "node_meta", b"node_meta", "only_if_large", b"only_if_large", "options", b"options", "passing_only", b"passing_only", "tags", b"tags", "topic", b"topic", "wan_addresses", b"wan_addresses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTopicRequest: _TypeAlias = ListTopicRequest  # noqa: Y015
+
+@_typing.final
+class MetaPair(_message.Message):
+    """MetaPair is one condition on metadata. Unlike in a map, two can have the same key."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    VALUE_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    """The key."""
+    value: _builtins.str
+    """Its value."""
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        value: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___MetaPair: _TypeAlias = MetaPair  # noqa: Y015
+
+@_typing.final
+class ListTopicResponse(_message.Message):
+    """ListTopicResponse is a part of the list. The first one has all fields but the entries, and the others only these."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    META_FIELD_NUMBER: _builtins.int
+    HIDES_FIELD_NUMBER: _builtins.int
+    IS_EMPTY_FIELD_NUMBER: _builtins.int
+    IS_SMALL_FIELD_NUMBER: _builtins.int
+    hides: _builtins.bool
+    """Whether these topics have entries that the token may not see, whatever the conditions."""
+    is_empty: _builtins.bool
+    """Whether the topic has no entries at all."""
+    is_small: _builtins.bool
+    """Answers only_if_large: nothing was read."""
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TopicEntry]:
+        """In order of key."""
+
+    @_builtins.property
+    def meta(self) -> _common_pb2.ReadMeta:
+        """How fresh the answer is. The index is the last change of the topics that it is made of."""
+
+    def __init__(
+        self,
+        *,
+        entries: _abc.Iterable[Global___TopicEntry] | None = ...,
+        meta: _common_pb2.ReadMeta | None = ...,
+        hides: _builtins.bool = ...,
+        is_empty: _builtins.bool = ...,
+        is_small: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["meta", b"meta"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "hides", b"hides", "is_empty", b"is_empty", "is_small", b"is_small", "meta", b"meta"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTopicResponse: _TypeAlias = ListTopicResponse  # noqa: Y015

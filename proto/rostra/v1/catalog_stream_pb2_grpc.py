@@ -60,6 +60,11 @@ class CatalogStreamServiceStub(object):
                 request_serializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.SerializeToString,
                 response_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.FromString,
                 _registered_method=True)
+        self.ListTopic = channel.unary_stream(
+                '/rostra.v1.CatalogStreamService/ListTopic',
+                request_serializer=rostra_dot_v1_dot_catalog__stream__pb2.ListTopicRequest.SerializeToString,
+                response_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.ListTopicResponse.FromString,
+                _registered_method=True)
 
 
 class CatalogStreamServiceServicer(object):
@@ -96,6 +101,13 @@ class CatalogStreamServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListTopic(self, request, context):
+        """ListTopic gives an agent the entries of a topic that meet some conditions, in parts that are all of one moment. Since 0.5.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_CatalogStreamServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -118,6 +130,11 @@ def add_CatalogStreamServiceServicer_to_server(servicer, server):
                     servicer.CheckMembers,
                     request_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.FromString,
                     response_serializer=rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.SerializeToString,
+            ),
+            'ListTopic': grpc.unary_stream_rpc_method_handler(
+                    servicer.ListTopic,
+                    request_deserializer=rostra_dot_v1_dot_catalog__stream__pb2.ListTopicRequest.FromString,
+                    response_serializer=rostra_dot_v1_dot_catalog__stream__pb2.ListTopicResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -229,6 +246,33 @@ class CatalogStreamService(object):
             '/rostra.v1.CatalogStreamService/CheckMembers',
             rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersRequest.SerializeToString,
             rostra_dot_v1_dot_catalog__stream__pb2.CheckMembersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTopic(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/rostra.v1.CatalogStreamService/ListTopic',
+            rostra_dot_v1_dot_catalog__stream__pb2.ListTopicRequest.SerializeToString,
+            rostra_dot_v1_dot_catalog__stream__pb2.ListTopicResponse.FromString,
             options,
             channel_credentials,
             insecure,

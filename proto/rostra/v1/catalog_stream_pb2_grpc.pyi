@@ -45,6 +45,8 @@ class CatalogStreamServiceStub:
     """
     CheckMembers: _grpc.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]
     """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
+    ListTopic: _grpc.UnaryStreamMultiCallable[_catalog_stream_pb2.ListTopicRequest, _catalog_stream_pb2.ListTopicResponse]
+    """ListTopic gives an agent the entries of a topic that meet some conditions, in parts that are all of one moment. Since 0.5."""
 
 @_typing.type_check_only
 class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
@@ -63,6 +65,8 @@ class CatalogStreamServiceAsyncStub(CatalogStreamServiceStub):
     """
     CheckMembers: _aio.UnaryUnaryMultiCallable[_catalog_stream_pb2.CheckMembersRequest, _catalog_stream_pb2.CheckMembersResponse]  # type: ignore[assignment]
     """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
+    ListTopic: _aio.UnaryStreamMultiCallable[_catalog_stream_pb2.ListTopicRequest, _catalog_stream_pb2.ListTopicResponse]  # type: ignore[assignment]
+    """ListTopic gives an agent the entries of a topic that meet some conditions, in parts that are all of one moment. Since 0.5."""
 
 class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
     """CatalogStreamService writes and watches over long-lived streams. Each stream has many requests in flight."""
@@ -102,5 +106,13 @@ class CatalogStreamServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_catalog_stream_pb2.CheckMembersResponse, _abc.Awaitable[_catalog_stream_pb2.CheckMembersResponse]]:
         """CheckMembers tells the door of an agent whether the keys of its callers are those of admitted nodes. Since 0.4."""
+
+    @_abc_1.abstractmethod
+    def ListTopic(
+        self,
+        request: _catalog_stream_pb2.ListTopicRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_catalog_stream_pb2.ListTopicResponse], _abc.AsyncIterator[_catalog_stream_pb2.ListTopicResponse]]:
+        """ListTopic gives an agent the entries of a topic that meet some conditions, in parts that are all of one moment. Since 0.5."""
 
 def add_CatalogStreamServiceServicer_to_server(servicer: CatalogStreamServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -6,6 +6,11 @@ from typing import Final
 
 from msgspec import Struct
 
+VIEW_LIMIT: Final = "limits.max_view_bytes"
+"""The setting for ``HubLimits.view_bytes``, which refusals name."""
+REFUSED_S: Final = 10.0
+"""How long a topic is refused after there was no room for it, so that it is not fetched again for each request."""
+
 
 class HubLimits(Struct, frozen=True):
     """Durations in seconds."""
@@ -36,8 +41,8 @@ class HubLimits(Struct, frozen=True):
     """A topic is released if it is not read for this time."""
 
     view_bytes: int = 256 * 1024 * 1024
-    """Memory for the views of keys and sessions, and as much for all others. Above it, the least recently used are released. If those in
-    use need more, the largest is refused with ``Busy``."""
+    """Memory for the views of keys and sessions, and as much for all others. If those in use need more, the largest is refused with
+    ``Busy``. Idle ones are released to make room, the least recently used first."""
 
     kept_bytes: int = 64 * 1024 * 1024
     """Memory for the last answers about services and nodes that are not subscribed. They serve while no server does."""

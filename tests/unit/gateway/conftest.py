@@ -18,6 +18,7 @@ from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.gateway.api.base.upstreams import Backends
 from rostra.gateway.metrics import REQUESTS
 from rostra.gateway.role import GatewayRole
@@ -159,6 +160,7 @@ class World:
             snapshots=SmallClient(self.snapshots),
             events=self.events,
             keys=self.keys,
+            lists=TopicListClient(self.hub.servers),
             maintenance=self.maintenance,
             secrets=self.secrets,
             sessions=self.sessions,

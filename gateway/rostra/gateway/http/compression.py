@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import zlib
-from collections.abc import Sequence
+from collections.abc import AsyncGenerator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
 from typing import Final
 
 from rostra.gateway.http.answer import Answer, Header
@@ -38,6 +39,15 @@ def compress(body: bytes) -> bytes:
     """Compresses a body. Equal bodies give equal bytes."""
     packer = zlib.compressobj(_LEVEL, wbits=_GZIP_FORMAT)
     return packer.compress(body) + packer.flush()
+
+
+async def compressed_stream(chunks: AsyncGenerator[bytes, None]) -> AsyncGenerator[bytes, None]:
+    """Compresses a body that comes in short chunks."""
+    packer = zlib.compressobj(_LEVEL, wbits=_GZIP_FORMAT)
+    async with aclosing(chunks):
+        async for chunk in chunks:
+            yield packer.compress(chunk)
+    yield packer.flush()
 
 
 async def compress_part(text: bytes) -> bytes:

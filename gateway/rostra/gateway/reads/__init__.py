@@ -7,5 +7,6 @@
 ``reads``       the answer to a read: cached, rendered at once, or in slices
 ``resultsets``  the current answer to each read, and its index
 ``slices``      renders slow answers without blocking the loop
+``large_lists`` lists that a catalog filters and sends in parts, without a view
 ``parking``     blocking queries that wait
 """

@@ -10,7 +10,8 @@ from typing import NamedTuple, TypeAlias
 
 from msgspec import Struct
 
-from rostra.common.model.topics import Topic, Value
+from rostra.common.model.topics import Entry, Topic, Value
+from rostra.common.role_clients.topic_lists import Selection
 from rostra.gateway.http.answer import Answer, Header
 from rostra.views.view import View
 
@@ -28,15 +29,24 @@ class Row(NamedTuple):
     encoded: bytes
 
 
+class Listing(Struct, frozen=True):
+    """How a list is read without views. ``rows`` renders an entry that the catalog has selected, and ``brackets`` enclose all rows."""
+
+    selection: Selection
+    rows: Callable[[Entry], Iterable[Row]]
+    brackets: bytes = b"[]"
+
+
 class Lookup(Struct, frozen=True):
-    """One read. ``rows`` selects the items by every condition except the filter. ``shape`` joins encoded rows into the answer.
+    """One read. ``rows`` selects the items by every condition except the filter; it may yield None for each other one, so that
+    its caller can pause. ``shape`` joins encoded rows into the answer.
 
     ``whole`` is a faster way to the same answer if there are no conditions.
     """
 
     topics: tuple[Topic, ...]
     key: Hashable
-    rows: Callable[[Views], Iterable[Row]]
+    rows: Callable[[Views], Iterable[Row | None]]
     shape: Callable[[Views, list[bytes]], bytes]
     whole: Callable[[Views], bytes] | None = None
     nearness: bool = False
@@ -50,17 +60,19 @@ class Lookup(Struct, frozen=True):
     """Returns a log index. When it grows, the answer counts as changed even if its bytes are the same."""
     since: Callable[[Views], int] | None = None
     """Returns an index that names the answer too, although it may be below that of the views; 0 if there is none."""
+    listing: Callable[[], Listing] | None = None
+    """For a list that can be too large for views."""
 
     def render(self, views: Views, match: Match | None = None, near: Callable[[str], float] | None = None) -> bytes:
         """The answer. ``near`` returns the distance of a node."""
         if self.whole is not None and match is None and near is None:
             return self.whole(views)
-        return self.put_together(views, [row for row in self.rows(views) if match is None or match(row.record)], near)
+        return self.put_together(views, [row for row in self.rows(views) if row and (match is None or match(row.record))], near)
 
     def steps(self, views: Views, match: Match | None) -> Iterator[Row | None]:
         """Yields the rows for ``render``, and None for each row that the filter excludes. So the caller can pause after every row."""
         for row in self.rows(views):
-            yield row if match is None or match(row.record) else None
+            yield row if row and (match is None or match(row.record)) else None
 
     def put_together(self, views: Views, rows: list[Row], near: Callable[[str], float] | None = None) -> bytes:
         """The answer from the selected rows."""

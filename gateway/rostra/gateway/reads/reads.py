@@ -13,19 +13,23 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from operator import attrgetter
 from typing import Final, TypeAlias
 
 from rostra.common.model.consistency import Consistency, Contact
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.nearness import distances_from
-from rostra.errors import Busy, RostraError
+from rostra.common.role_clients import catalog
+from rostra.common.role_clients.topic_lists import TopicListClient
+from rostra.errors import Busy, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
-from rostra.gateway.http.answer import FILTERED, Answer, Header, encode, error_answer, json_answer
+from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, json_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
 from rostra.gateway.http.encoding import indent_json
 from rostra.gateway.http.request import ReadOptions
-from rostra.gateway.reads.anonymous import need_headers, token_need
+from rostra.gateway.reads.anonymous import NEEDS_TOKEN, TokenNeed, need_headers, token_need
+from rostra.gateway.reads.large_lists import FirstReads, is_for_size, is_indented_in_parts, list_answer, listed_parts, view_parts
 from rostra.gateway.reads.lookup import Lookup, Match
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.resultsets import EncodedResponse, ResultSet, ResultSets
@@ -63,14 +67,25 @@ def contact_headers(index: int, contact: Contact) -> tuple[Header, ...]:
 
 def read_answer(read: Read, body: bytes, reading: Reading) -> Answer:
     """The answer of a read that succeeded."""
-    headers = [*need_headers(read.token_need, reading.views)]
-    contact = reading.contact
-    if any(map(_hides, reading.views)):
-        headers.append(FILTERED)
+    return json_answer(body, headers=_view_headers(read, reading))
+
+
+def _view_headers(read: Read, reading: Reading) -> tuple[Header, ...]:
+    headers = _headers(read, read.results.index, reading.contact, hides=any(map(_hides, reading.views)))
+    return (*need_headers(read.token_need, reading.views), *headers)
+
+
+def _headers(read: Read, index: int, contact: Contact, *, hides: bool) -> tuple[Header, ...]:
+    headers = [FILTERED] if hides else []
     if read.is_cached:
         headers += [(b"X-Cache", b"HIT"), (b"Age", b"%d" % (contact.last_contact_ms // 1000))]
-    headers.append(LEVEL[read.options.consistency])
-    return json_answer(body, headers=(*headers, *contact_headers(read.results.index, contact)))
+    return (*headers, LEVEL[read.options.consistency], *contact_headers(index, contact))
+
+
+async def _in_parts(read: Read, reading: Reading, distance: Callable[[str], float] | None) -> Answer | StreamedAnswer:
+    assert read.lookup.listing is not None
+    parts = view_parts(read, [view.frozen() for view in reading.views])
+    return await list_answer(read, read.lookup.listing(), parts, _view_headers(read, reading), distance)
 
 
 class QuerySlots:
@@ -111,9 +126,11 @@ class _Freshness:
 class Reads:
     """Answers the catalog and health reads of one datacenter."""
 
-    def __init__(self, reader: BarrierReader, coordinates: Coordinates, settings: GatewaySettings) -> None:
+    def __init__(self, reader: BarrierReader, lists: TopicListClient, coordinates: Coordinates, settings: GatewaySettings) -> None:
         self.reader = reader
         self.query_slots = QuerySlots(settings.limits.blocked_queries)
+        self.first_reads = FirstReads()
+        self._lists = lists
         self._coordinates = coordinates
         self._settings = settings
         self.results = ResultSets(max_bytes=settings.limits.answer_bytes)
@@ -125,28 +142,29 @@ class Reads:
         lookup: Lookup,
         options: ReadOptions,
         *,
-        match: tuple[str, Match] | None = None,
+        text: str = "",
+        match: Match | None = None,
         pretty: bool = False,
         cacheable: bool = False,
         near: str = "",
         gzip: bool = False,
         rights: Rights = EVERYBODY,
-        has_filter: bool = False,
     ) -> Read:
-        """Prepares a read. ``match`` is a filter expression and its compiled form. ``rights`` decide what the answer shows.
-        ``has_filter``: the request has an expression, which ``match`` or the lookup applies."""
-        text, predicate = match or ("", None)
+        """Prepares a read. ``text`` is a filter expression, and ``match`` its compiled form, unless the lookup applies it. ``rights``
+        decide what the answer shows."""
         topics = rights.see(lookup.topics)
-        render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, predicate)  # noqa: E731
+        render: Callable[[Sequence[View]], bytes] = lambda views: lookup.render(views, match)  # noqa: E731
         results = self.results.get((topics, lookup.key, text), render, lookup.signal, lookup.since)
-        need = token_need(rights, topics, has_filter=has_filter)
-        return Read(lookup, results, options, topics=topics, text=text, match=predicate, pretty=pretty, cacheable=cacheable, near=near,
+        need = token_need(rights, topics, has_filter=bool(text))
+        return Read(lookup, results, options, topics=topics, text=text, match=match, pretty=pretty, cacheable=cacheable, near=near,
                     gzip=gzip, token_need=need)  # fmt: skip
 
-    async def answer(self, read: Read, *, may_block: bool = True) -> Answer:
+    async def answer(self, read: Read, *, may_block: bool = True) -> Answer | StreamedAnswer:
         """Returns the answer once it is due, or at once if it may not block. An error becomes an answer with the same headers."""
         read = read.at(self.reader.contact)
         try:
+            if read in self.first_reads and (answer := await self._first_answer(read)):
+                return answer
             reading = await self.reader.read(read.topics, read.consistency)
             if (fresher := read.at(reading.contact)) is not read:  # a kept answer may be older than the last contact
                 return await self.answer(fresher, may_block=may_block)
@@ -156,7 +174,43 @@ class Reads:
                 reading = await self._block(read)
             return await self._finish(read, reading)
         except RostraError as error:
+            is_large = is_for_size(error, read.consistency, self.reader.contact)
+            return (is_large and await self.without_views(read, may_block=may_block)) or self.failed_answer(error)
+
+    async def _first_answer(self, read: Read) -> Answer | StreamedAnswer | None:
+        """The answer to the first read of a large list. None if views must answer."""
+        self.first_reads.remove(read)
+        if self.reader.contact.is_sound:
+            with suppress(Unsupported, Busy):
+                return await self._listed(read, may_block=False, only_if_large=True)
+        return None
+
+    async def without_views(self, read: Read, *, may_block: bool = True) -> Answer | StreamedAnswer | None:
+        """The answer as a catalog selects it. None if the read is no list, or the server is too old."""
+        try:
+            return await self._listed(read.at(self.reader.contact), may_block=may_block)
+        except Unsupported:
+            return None
+        except RostraError as error:
             return self.failed_answer(error)
+
+    async def _listed(self, read: Read, *, may_block: bool, only_if_large: bool = False) -> Answer | StreamedAnswer | None:
+        if read.lookup.listing is None:
+            return None
+        listing, found = read.lookup.listing(), None
+        if may_block and read.options.index:
+            blocking = catalog.ReadOptions(read.consistency, read.options.index, max(self.wait_s(read), 0.001), read.text)
+            with self.query_slots, suppress(Unavailable):  # if the server is lost, the next one answers at once
+                found = await self._lists.list(listing.selection, blocking)
+        options = catalog.ReadOptions(read.consistency, filter=read.text)
+        found = found or await self._lists.list(listing.selection, options, only_if_large=only_if_large)
+        if found is None:
+            return None
+        headers = _headers(read, found.index, found.contact, hides=found.hides)
+        if read.token_need and (found.hides or (read.token_need is TokenNeed.IF_EMPTY_OR_HIDDEN and found.is_empty)):
+            headers = (NEEDS_TOKEN, *headers)
+        distance = await self._distance(read.near) if read.near else None
+        return await list_answer(read, listing, listed_parts(listing, found), headers, distance)
 
     def failed_answer(self, error: RostraError) -> Answer:
         """The answer to a read that failed. Index 1 makes the client start over."""
@@ -190,13 +244,17 @@ class Reads:
             if not is_quick(read, reading.views):
                 return False
             results.refresh(reading.views)
+        if read.pretty and is_indented_in_parts(read):
+            return False
         return not read.gzip or len(results.body) < LARGE_BYTES // 2 or read.pretty in results.compressed_bodies
 
-    async def render_in_slices(self, read: Read, reading: Reading) -> Answer:
+    async def render_in_slices(self, read: Read, reading: Reading) -> Answer | StreamedAnswer:
         """Returns the complete answer. Renders it again in slices if its bytes were dropped, and compresses a large one in the thread."""
         while read.results.is_body_dropped:
             await self.slices.refreshed(read, reading.views)
         results = self._results_of(read, reading)
+        if is_indented_in_parts(read):
+            return await _in_parts(read, reading, None)
         body, answer = results.body, self.render(read, reading)
         if not read.gzip or not is_worth_it(answer.headers, answer.body):
             return answer
@@ -270,11 +328,13 @@ class Reads:
         await self.slices.refreshed(read, reading.views)
         return reading
 
-    async def _finish(self, read: Read, reading: Reading) -> Answer:
+    async def _finish(self, read: Read, reading: Reading) -> Answer | StreamedAnswer:
         if not read.near:
             return await self.render_in_slices(read, reading)
         distance = await self._distance(read.near)
         await self.slices.refreshed(read, reading.views)
+        if is_indented_in_parts(read):
+            return await _in_parts(read, reading, distance)
         views = [view.frozen() for view in reading.views]
         body = read.lookup.put_together(views, await self.slices.rows(read, views), distance)
         answer = read_answer(read, indent_json(body) if read.pretty else body, reading)

@@ -19,13 +19,17 @@ from rostra.views.view import View
 
 LARGE: Final = 500
 """Largest number of entries that are filtered or rendered without a break: some milliseconds at most."""
+LARGE_JOIN: Final = 10_000
+"""Largest number of rendered entries that are selected and joined without a break: some tens of milliseconds."""
 SMALL: Final = 32
 """Largest number of entries that are rendered without waiting for a turn."""
 
 
 def is_quick(read: Read, views: Sequence[View]) -> bool:
     """Whether the answer of these views is present already, or can be rendered without a break."""
-    return read.results.is_current(views) or sum(map(len, views)) <= LARGE or (_is_light(read) and read.results.was_made_of(views))
+    if read.results.is_current(views) or (size := sum(map(len, views))) <= LARGE:
+        return True
+    return size <= LARGE_JOIN and _is_light(read) and read.results.was_made_of(views)
 
 
 def has_turn(read: Read, views: Sequence[View]) -> bool:

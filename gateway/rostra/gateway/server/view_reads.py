@@ -11,6 +11,7 @@ from msgspec import Struct
 from rostra.common.model.consistency import Consistency
 from rostra.errors import PermissionDenied, RostraError
 from rostra.gateway.http.answer import KEEPS
+from rostra.gateway.reads.large_lists import is_for_size
 from rostra.gateway.reads.parking import Parked
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.slices import can_park, has_turn, is_quick
@@ -36,7 +37,7 @@ class ViewRead(Struct, eq=False):
         read, door = self._read, self._reply.door
         if read.options.max_stale_s:
             read = self._read = read.at(door.reads.reader.contact)
-        if read.near:
+        if read.near or (not read.results.index and read in door.reads.first_reads):
             self._answer_in_task(may_block=self._may_block)
         elif read.consistency is not Consistency.STALE:
             door.batches[read.consistency].join(self)
@@ -74,10 +75,13 @@ class ViewRead(Struct, eq=False):
         self._reply.write(encoded)
 
     def fail(self, error: Exception) -> None:
-        if isinstance(error, RostraError):
-            self._reply.send(self._reply.door.reads.failed_answer(error))
-        else:
+        read, reads = self._read, self._reply.door.reads
+        if not isinstance(error, RostraError):
             self._reply.fail(error)
+        elif read.lookup.listing and is_for_size(error, read.consistency, reads.reader.contact):
+            self._answer_in_task(may_block=self._may_block)
+        else:
+            self._reply.send(reads.failed_answer(error))
 
     def await_barrier(self) -> None:
         """Waits for the barrier that all reads share, because there is none at once."""

@@ -18,13 +18,14 @@ from rostra.agent.tls.contexts import AgentTls, server_context
 from rostra.agent.upstream.datacenters import DatacenterViews, LimitedDatacenters
 from rostra.agent.upstream.judge import CatalogJudge
 from rostra.agent.upstream.members import RaftByConsensus, RaftByGossip, RaftInProcess, ServersByGossip
-from rostra.agent.upstream.wan_addresses import translating_queries, with_wan_addresses
+from rostra.agent.upstream.wan_addresses import translating_queries
 from rostra.agent.vitals import lag_of_datacenters
 from rostra.agent.watch_gateway import WatchGateway
 from rostra.common.first_use import made_at_first_use
 from rostra.common.listening import UNIX
 from rostra.common.model.catalog import NO_SEGMENT, Node, locality_of
 from rostra.common.model.servers import consul_service, tagged_addresses
+from rostra.common.model.wan_addresses import with_wan_addresses
 from rostra.common.part import Part
 from rostra.common.role_clients.access import AccessClient
 from rostra.common.role_clients.agent import AgentClient
@@ -37,6 +38,7 @@ from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.rpc.caller import TOKEN
 from rostra.common.shared_folder import is_in_consuls
 from rostra.errors import ConfigError, RostraError
@@ -356,6 +358,7 @@ def _gateway_role(assembly: Assembly) -> GatewayRole:
         raft=_raft_info(assembly, hub),
         catalog=CatalogClient(assembly.servers),
         keys=KeyValueClient(assembly.servers, near=assembly.catalog_keys),
+        lists=TopicListClient(assembly.servers, translates_wan=settings.addresses.translate_wan),
         maintenance=MaintenanceClient(assembly.servers),
         secrets=SecretsClient(assembly.servers),
         sessions=SessionClient(assembly.servers),

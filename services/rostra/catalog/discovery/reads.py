@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from itertools import chain, groupby, islice, takewhile
-from typing import Final, TypeVar
+from itertools import chain, islice, takewhile
+from typing import TypeVar
 
 from rostra.catalog.core.state import CatalogState
-from rostra.catalog.store.store import Store, fold, without_coordinate
+from rostra.catalog.store.store import Store, fold
 from rostra.catalog.store.tables import Changing, Key, Table
+from rostra.catalog.store.topic_walks import capture_instances
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance
 from rostra.common.model.topics import Topic
 from rostra.common.rpc.pages import CHUNK, entries_behind, parts_of
-
-FEW_INSTANCES: Final = 2000
-"""So many instances are read in one step, which takes about as long as the copies of a large catalog's tables."""
 
 R = TypeVar("R", bound=Changing)
 
@@ -62,7 +60,7 @@ class Entries:
 
     def instances(self, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
         if self._is_whole:
-            return _captured_instances(self._store(), service)
+            return capture_instances(self._store(), service)
         node, service_id = parts_of(self._after, 2)
         return self.live_instances(service, (node, service_id))
 
@@ -101,29 +99,6 @@ class Entries:
         begun = self._store().instance(key)  # the page before may have ended within its checks
         first = [(key, begun)] if begun is not None and fold(begun.service.name) == service else []
         return _own_checks(chain(first, self.live_instances(service, key)), after)
-
-
-def _captured_instances(store: Store, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
-    keys = store.instance_keys(service)
-    if len(keys) <= FEW_INSTANCES:
-        return zip(keys, store.instances(service), strict=True)
-    nodes, services, checks, check_keys = (
-        dict(store.nodes.items()),
-        store.services.all_of(keys),
-        dict(store.checks.items()),
-        store.checks.keys(),
-    )
-
-    def join() -> Iterator[tuple[Key, ServiceInstance]]:
-        for name, on_node in groupby(zip(keys, services, strict=True), key=lambda entry: entry[0][0]):
-            node, owned = without_coordinate(nodes[name]), dict[str, list[Check]]()
-            assert node is not None
-            for key in check_keys[bisect_left(check_keys, (name, "")) : bisect_left(check_keys, (f"{name}\0", ""))]:
-                owned.setdefault(fold(checks[key].service_id), []).append(checks[key])
-            for key, each in on_node:
-                yield key, ServiceInstance(node, each, (*owned.get("", ()), *owned.get(key[1], ())))
-
-    return join()
 
 
 def _on_node(table: Callable[[], Table[Key, R]], node: str, after: str) -> Iterator[tuple[Key, R]]:

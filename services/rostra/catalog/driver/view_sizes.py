@@ -7,16 +7,24 @@ from statistics import median_low
 from typing import Final, TypeVar
 
 from rostra.catalog.store.store import Store
-from rostra.catalog.store.topic_types import check_entry, instance_entry
+from rostra.catalog.store.topic_types import check_entry, instance_entry, normalized
 from rostra.catalog.store.topic_walks import STATES, count_entries, is_large
 from rostra.catalog.store.visibility import shows
 from rostra.common.access.caller import Caller
 from rostra.common.model.topics import Entry, Topic, TopicKind, node_key, weight
+from rostra.errors import Busy
+from rostra.views.limits import REFUSED_S, VIEW_LIMIT
 
 SAMPLE: Final = 32
 """Entries that stand for a topic."""
 
 T = TypeVar("T")
+
+
+def check_view_fits(store: Store, topic: Topic, caller: Caller | None, max_bytes: int) -> None:
+    """Raises ``Busy`` if the view would need more than ``max_bytes``; 0: no limit."""
+    if max_bytes and estimate_view_bytes(store, normalized(topic), caller) > max_bytes:
+        raise Busy(f"a copy of this part of the catalog needs more than {max_bytes} bytes ({VIEW_LIMIT})", retry_after_s=REFUSED_S)
 
 
 def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> int:
@@ -26,7 +34,7 @@ def estimate_view_bytes(store: Store, topic: Topic, caller: Caller | None) -> in
         return 0
     sample = _sample(store, topic)
     weights = [weight(entry) for entry in sample if caller is None or shows(topic, entry, caller, store)]
-    return median_low(weights) * count_entries(store, topic) * len(weights) // len(sample) if weights else 0
+    return min(median_low(weights) * len(weights), sum(weights)) * count_entries(store, topic) // len(sample) if weights else 0
 
 
 def _sample(store: Store, topic: Topic) -> list[Entry]:

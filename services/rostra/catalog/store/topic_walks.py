@@ -61,12 +61,20 @@ def walk(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
         case TopicKind.SERVICES:
             return _services(store, indexes, topic)
         case TopicKind.SERVICE:
-            return _instances(store.instance_keys(topic.name), store.nodes.frozen(), store.services.frozen(), store.checks.frozen())
+            return (instance_entry(instance) for _, instance in capture_instances(store, topic.name))
         case TopicKind.CHECKS:
             status = STATES.get(topic.name)
             return (check_entry(check) if status is None or check.status is status else None for _, check in store.checks.capture())
         case _:
             return (Entry(session.id, session.modify_index, session) for _, session in store.sessions.capture())
+
+
+def capture_instances(store: Store, service: str) -> Iterator[tuple[Key, ServiceInstance]]:
+    """The instances that the service of that folded name has at the time of the call, in order of key."""
+    keys = store.instance_keys(service)
+    if len(keys) <= AT_ONCE:
+        return zip(keys, store.instances(service), strict=True)
+    return _instances(keys, store.nodes.frozen(), store.services.frozen(), store.checks.frozen())
 
 
 def in_key_order(steps: Iterable[Entry | None]) -> Steps:
@@ -94,13 +102,12 @@ def _services(store: Store, indexes: TopicIndexes, topic: Topic) -> Steps:
 
 def _instances(
     keys: Sequence[Key], nodes: FrozenTable[str, Node], services: FrozenTable[Key, Service], checks: FrozenTable[Key, Check]
-) -> Steps:
+) -> Iterator[tuple[Key, ServiceInstance]]:
     for name, on_node in groupby(keys, itemgetter(0)):
         node = without_coordinate(nodes[name])
         assert node is not None
         checks_of: dict[str, list[Check]] = {}
         for check in checks.between((name, ""), (f"{name}\0", "")):
             checks_of.setdefault(fold(check.service_id), []).append(check)
-            yield None
         for key in on_node:
-            yield instance_entry(ServiceInstance(node, services[key], (*checks_of.get("", ()), *checks_of.get(key[1], ()))))
+            yield key, ServiceInstance(node, services[key], (*checks_of.get("", ()), *checks_of.get(key[1], ())))

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from rostra.catalog import metrics
 from rostra.catalog.driver.publisher import Feed
+from rostra.catalog.driver.view_sizes import check_view_fits
 from rostra.catalog.serving.datacenters import RemoteMethod
 from rostra.catalog.serving.parts import CatalogParts
 from rostra.catalog.streams.key_line import KeyLine
@@ -32,6 +33,7 @@ from rostra.catalog.streams.older_watchers import OlderWatchers
 from rostra.catalog.streams.questions import Questions
 from rostra.catalog.streams.reports import Reports
 from rostra.catalog.streams.results import StreamResults
+from rostra.catalog.streams.topic_lists import TopicLists
 from rostra.catalog.streams.watcher import Watcher
 from rostra.catalog.streams.writes import StreamWrites
 from rostra.common.access.caller import UNKNOWN_TOKEN, Caller
@@ -78,6 +80,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
         self._writes = StreamWrites(parts)
         self._leadership = parts.leadership
         self._datacenters = parts.datacenters
+        self._lists = TopicLists(parts)
         self._older = OlderWatchers(parts)
         self.questions = Questions(parts)
         self._watches: set[Watcher] = set()
@@ -218,6 +221,9 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
     async def CheckMembers(self, request: catalog_stream_pb2.CheckMembersRequest, context: Any) -> catalog_stream_pb2.CheckMembersResponse:
         return await check_members(self._parts, request.claims, CONFIRM_S)
 
+    def ListTopic(self, request: catalog_stream_pb2.ListTopicRequest, context: Any) -> AsyncIterator[catalog_stream_pb2.ListTopicResponse]:
+        return self._lists.ListTopic(request, context)
+
     def _tell_progress(self, opening: catalog_stream_pb2.WriteRequest, message: catalog_stream_pb2.WriteResults) -> None:
         """Tells the writer when its views show these writes: with the results if its Watch stream is quiet, otherwise on that stream."""
         watch, index = self._watches_by_id.get(opening.watch_id), 0
@@ -357,6 +363,7 @@ class CatalogStreamServicer(catalog_stream_pb2_grpc.CatalogStreamServiceServicer
             publisher = self._tokens.open(digest(secret))
         else:
             try:
+                check_view_fits(self._driver.state.store, topic, caller, request.max_bytes)
                 publisher = self._publisher(topic, caller)
             except (PermissionDenied, Busy) as error:
                 watch.session.refuse(request.subscription, error)

@@ -168,6 +168,8 @@ class WatchState:
         subscription = self._subscriptions[number] = _WatchedTopic(feed, line, forget, may_share=may_share and number != 0)
         if not self._resume(number, subscription, resume_index):
             subscription.resume_index = resume_index if feed.origin.is_loading else None
+            if feed.origin.is_loading and resume_index is None and self._prompt_barriers:
+                self._answers.append(_beginning(number, feed))  # a read that gives up can then name the cause
             line.waiting[number] = subscription
             self._wake()
         return True

@@ -32,6 +32,7 @@
 ``older_forms``    commands without the fields that the last release accepted and did not store
 ``consensus``      the replicated log as clients of ConsensusService see it
 ``topics``         the parts of the catalog that clients can watch; ``packed_instances`` encodes a service for a first answer
+``wan_addresses``  nodes and services as other datacenters see them
 ``history``        whether views are of the log that the servers have now, or of one from before it was put back
 ``consistency``    how fresh a read must be
 ``proto``          converts all of these to protobuf messages and back; ``proto_keys`` does it for keys and sessions, ``proto_queries``

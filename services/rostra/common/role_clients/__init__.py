@@ -4,6 +4,7 @@ catalog also take ``rostra.views.servers.Servers``, which chooses the server.
 ``access``            AclService: the records of access control
 ``agent``             AgentService: the services and checks of one node, and its agent
 ``catalog``           CatalogService: single reads and writes
+``topic_lists``       CatalogStreamService: large lists without a view
 ``catalog_stream``    CatalogStreamService: the Write and Watch streams; ``messages`` and ``token_messages`` are the values on them
 ``console``           ConsoleService: what is wrong, since when, and what changed
 ``queries``           QueryService: stores and executes prepared queries

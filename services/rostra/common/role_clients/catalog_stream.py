@@ -289,6 +289,7 @@ def _watch_request(request: WatchRequest) -> catalog_stream_pb2.WatchRequest:
                     visible_set=request.visible_set,
                     once=request.once,
                     may_share=request.may_share,
+                    max_bytes=request.max_bytes,
                 )
             )
         case Unsubscribe():

@@ -29,7 +29,8 @@ ASKED_CONTACT_S: Final = 0.2
 class Subscribe:
     """Starts watching ``topic`` with the rights of a token; empty: the anonymous token. The server resumes after ``resume_index`` of that
     cluster if it can, and if the token may still see ``visible_set``. Otherwise, and for index 0, it sends a snapshot.
-    ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``."""
+    ``once``: the present content is enough. ``may_share``: the server may use ``SnapshotPart.like`` and ``Delta.also``.
+    ``max_bytes``: the server may refuse a topic whose view would be larger."""
 
     subscription: int
     topic: Topic
@@ -39,6 +40,7 @@ class Subscribe:
     visible_set: str = ""
     once: bool = False
     may_share: bool = False
+    max_bytes: int = field(default=0, compare=False)
 
 
 class Unsubscribe(Struct, frozen=True):

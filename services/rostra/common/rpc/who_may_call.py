@@ -173,6 +173,7 @@ _SERVICES: Final[Mapping[str, Mapping[str, Row]]] = {
         "Write": _everywhere(Token("the rights of each command"), BY_REQUEST),
         "Watch": _everywhere(Token("the rights to read each topic"), BY_REQUEST),
         "GetBarrier": _everywhere(Anybody("it returns only an index of the log"), "GET /v1/status/leader"),
+        "ListTopic": Row(None, Token("node:read, service:read"), Token("node:read, service:read"), operation=READ),
         "CheckMembers": Row(None, Only(Peer.AGENT), Only(Peer.AGENT)),
     },
     "rostra.v1.BatchService": {

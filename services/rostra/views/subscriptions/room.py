@@ -13,14 +13,13 @@ from typing import Final
 from rostra.common.model.topics import ENTRY_BYTES, KEYS_AND_SESSIONS, NAMED, Entry, Topic, TopicKind, weight
 from rostra.errors import Busy
 from rostra.views import metrics
+from rostra.views.limits import REFUSED_S, VIEW_LIMIT
 from rostra.views.subscriptions.subscription import TopicSubscription
 from rostra.views.view import name_bytes, size_of
 
 UNREAD_S: Final = 2.0
 UNREAD_BYTES: Final = 32 * 1024
 """A topic that nobody has read for this time is released when its changes since are larger than this, and than a new snapshot."""
-REFUSED_S: Final = 10.0
-"""How long a topic is refused after there was no room for it, so that it is not fetched again for each request."""
 
 _DISCOVERY: Final = frozenset({TopicKind.NODES, TopicKind.SERVICES, TopicKind.CHECKS, *NAMED})
 
@@ -44,7 +43,7 @@ class Room:
         self._pinned = self._pinned_before = 0
         """Most keys and sessions that were pinned at a time since the last sweep, and before it. As many may be idle: thousands of watchers
         that got their answers together are about to ask again."""
-        self._view_bytes = view_bytes
+        self.view_bytes = view_bytes
         self._room = {True: view_bytes, False: view_bytes}
         """By how many bytes the views of keys and sessions, and the others, may grow before they are counted again."""
         self._refused: dict[int, tuple[float, str]] = {}
@@ -56,6 +55,8 @@ class Room:
     def note_refusal(self, topic: Topic, error: Busy, now: float) -> None:
         """Makes ``admit`` repeat the error for ``REFUSED_S``."""
         self._refused[hash(topic)] = (now + REFUSED_S, str(error))
+        if VIEW_LIMIT in str(error):
+            metrics.TOO_LARGE.inc()
 
     def admit(self, topic: Topic, now: float) -> None:
         """Raises ``Busy`` if there was no room for the topic lately."""
@@ -86,28 +87,42 @@ class Room:
             if each.unread > max(UNREAD_BYTES, each.view.size):
                 self._release(each)
 
-    def grew(self, subscription: TopicSubscription, size: int) -> None:
+    def received(self, subscription: TopicSubscription, size: int, *, is_last: bool) -> None:
+        """``grew`` for a part of a snapshot. Only with the last part does the snapshot displace idle views: it is then known to fit."""
+        self.grew(subscription, (subscription.parts_size if is_last else size) + name_bytes(subscription.topic), is_whole=is_last)
+
+    def grew(self, subscription: TopicSubscription, size: int, *, is_whole: bool = True) -> None:
         """Takes note that a view has grown by ``size`` bytes. This may release or refuse any topic."""
         of_keys = subscription.topic.kind in KEYS_AND_SESSIONS
         self._room[of_keys] -= size
         if self._room[of_keys] < 0:
-            self._fit(of_keys=of_keys)
+            self._fit(of_keys=of_keys, whole=subscription if is_whole else None)
 
-    def _fit(self, *, of_keys: bool) -> None:
-        """Counts the views. If they are too large, releases idle ones down to 7/8 of the limit, and then refuses the largest in use."""
-        while (size := _size(alike := self._alike(of_keys=of_keys))) > self._view_bytes:
-            idle = sorted((each for each in alike if not each.pins), key=lambda each: each.last_used)
-            for each in idle or sorted(alike, key=lambda each: -_size((each,))):
+    def _fit(self, *, of_keys: bool, whole: TopicSubscription | None = None) -> None:
+        """Counts the views. First refuses the largest of those that would not fit even without the idle ones. Then, if the others are too
+        large, releases idle ones down to 7/8 of the limit. Snapshots in progress do not count for that, except ``whole``."""
+        limit = self.view_bytes
+        while (size := _size(needed := [each for each in self._alike(of_keys=of_keys) if self._needs_room(each)])) > limit:
+            for each in sorted(needed, key=lambda each: -_size((each,))):
                 size -= _size((each,))
-                (self._release if idle else self._refuse_largest)(each)
-                if size <= (self._view_bytes * 7 // 8 if idle else self._view_bytes):
+                self._refuse_largest(each)
+                if size <= limit:
                     break
-        self._room[of_keys] = max(self._view_bytes - size, self._view_bytes // 64)
+        while (size := _size(alike := self._alike(of_keys=of_keys)) - sum(each.parts_size for each in alike if each is not whole)) > limit:
+            for each in sorted((each for each in alike if not self._needs_room(each)), key=lambda each: each.last_used):
+                size -= _size((each,))
+                self._release(each)
+                if size <= limit * 7 // 8:
+                    break
+        self._room[of_keys] = max(limit - _size(alike), limit // 64)
+
+    def _needs_room(self, subscription: TopicSubscription) -> bool:
+        """Whether the topic is in use, is being received, or is too large by itself."""
+        return bool(subscription.pins or subscription.parts_size) or subscription.view.size > self.view_bytes
 
     def _refuse_largest(self, subscription: TopicSubscription) -> None:
         what = "keys and sessions" if subscription.topic.kind in KEYS_AND_SESSIONS else "parts of the catalog"
-        text = f"the watched {what} need more than {self._view_bytes} bytes at this agent (limits.max_view_bytes); this is the largest"
-        metrics.TOO_LARGE.inc()
+        text = f"the watched {what} need more than {self.view_bytes} bytes at this agent ({VIEW_LIMIT}); this is the largest"
         self._refuse(subscription, Busy(text, retry_after_s=REFUSED_S))
 
     def _alike(self, *, of_keys: bool) -> list[TopicSubscription]:

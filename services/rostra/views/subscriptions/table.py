@@ -26,7 +26,7 @@ from rostra.views.subscriptions.kept import MAX_AGE_S, MAX_MISSING, Kept
 from rostra.views.subscriptions.outbox import Outbox
 from rostra.views.subscriptions.room import UNREAD_S, Room
 from rostra.views.subscriptions.subscription import EVERYTHING, TopicSubscription
-from rostra.views.view import View, name_bytes
+from rostra.views.view import View
 
 QUESTIONS: Final = 2
 """A name is asked so often before it is subscribed. One look-up of a program may be two questions: for IPv4 and for IPv6."""
@@ -292,7 +292,7 @@ class Subscriptions:
         size = sum(map(weight, entries))
         subscription.parts += entries
         subscription.parts_size += size
-        self._room.grew(subscription, size + name_bytes(subscription.topic))
+        self._room.received(subscription, size, is_last=not part.more)
         return None if part.more or not subscription.number else self._load(subscription, part)
 
     def _first_answer(self, subscription: TopicSubscription, part: SnapshotPart, entries: tuple[Entry, ...]) -> TopicSubscription | None:
@@ -434,7 +434,10 @@ class Subscriptions:
         token = subscription.token = self.token_of(subscription.topic, subscription.refused)
         once, may_share = subscription.is_question, subscription.may_share and bool(subscription.topic.visible_set)
         subscription.may_share, subscription.is_early = True, once and self.history.awaited > 0
-        return Subscribe(subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share)
+        limit = 0 if subscription.loaded else self._room.view_bytes
+        return Subscribe(
+            subscription.number, subscription.topic, index, cluster_id, token, subscription.visible_set, once, may_share, limit
+        )
 
     def _drop(self, subscription: TopicSubscription) -> None:
         """Releases a topic whose token may no longer see what the topic stands for. Its readers have to find out what they may see."""

@@ -11,6 +11,7 @@ from grpc import aio
 
 from rostra.catalog.discovery import reads
 from rostra.catalog.serving.datacenters import DatacenterRouter
+from rostra.catalog.store import topic_walks
 from rostra.common.model.catalog import Check, CoordinateUpdate, Deregistration, HealthStatus, Node, Registration, Service
 from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.sessions import CreateSession, Session
@@ -161,7 +162,7 @@ async def test_the_clients_of_the_gateway_read_all_pages(world):
 
 async def test_a_whole_list_of_many_instances_is_that_of_one_moment(world, monkeypatch):
     store = world.role.driver.state.store
-    monkeypatch.setattr(reads, "FEW_INSTANCES", 1)
+    monkeypatch.setattr(topic_walks, "AT_ONCE", 1)
     before, captured = store.instances("web"), reads.Entries(lambda: store).instances("web")
     for name in NAMES:
         await world.role.writes.write(Deregistration(name))

@@ -12,10 +12,11 @@ import pytest
 from prometheus_client import REGISTRY
 
 from rostra.catalog.driver import publisher
+from rostra.catalog.store import topic_walks
 from rostra.common.model.catalog import Service
 from rostra.common.model.consistency import Consistency
 from rostra.common.model.keys import Transaction
-from rostra.common.model.topics import NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
+from rostra.common.model.topics import ANY_CHECKS, NODES, Topic, TopicKind, key_names_topic, key_topic, keys_topic
 from rostra.common.role_clients.catalog_stream import CatalogStreamClient, WatchStream
 from rostra.common.role_clients.messages import BarrierAnswer, BarrierRequest, SnapshotPart, Subscribe, Unsubscribe
 from rostra.errors import Busy, NoLeader
@@ -30,7 +31,7 @@ from tests.support.waiting import until
 from ..conftest import World, stop
 from ..fake_consensus_servicer import IDENTITY
 from ..guarded import SESSION, settings, start, token
-from ..helpers import op, registration
+from ..helpers import check, op, registration
 
 WEB = Topic(TopicKind.SERVICE, "web")
 LARGE = bytes(100_000)
@@ -184,6 +185,19 @@ async def test_idle_views_give_way_and_the_largest_in_use_is_refused(leader: Wor
         await growing
     index = await leader.role.writes.write(op("delete", b"t/0"))
     assert (await small).views[0].index == index
+    assert await read(hub, NODES) is nodes
+
+
+@pytest.mark.parametrize("is_estimated", [True, False])
+async def test_a_view_that_cannot_fit_is_refused_before_others_are_dropped(
+    leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch, is_estimated: bool
+) -> None:
+    monkeypatch.setattr(topic_walks, "AT_ONCE", 100 if is_estimated else 1000)
+    hub = add_hub(leader, limits=HubLimits(view_bytes=1_000_000))
+    await leader.role.writes.write(registration("n1", checks=tuple(check(f"c{number}") for number in range(900))))
+    nodes = await read(hub, NODES)
+    with pytest.raises(Busy, match="a copy of this part" if is_estimated else "this is the largest"):
+        await read(hub, ANY_CHECKS)
     assert await read(hub, NODES) is nodes
 
 

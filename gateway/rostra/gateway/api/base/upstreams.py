@@ -21,6 +21,7 @@ from rostra.common.role_clients.maintenance import MaintenanceClient
 from rostra.common.role_clients.queries import QueryClient
 from rostra.common.role_clients.secrets import SecretsClient
 from rostra.common.role_clients.sessions import SessionClient
+from rostra.common.role_clients.topic_lists import TopicListClient
 from rostra.common.telemetry.consul_names import OtherMetrics
 from rostra.gateway.api.base.remote_datacenters import Datacenters
 from rostra.views.callers import Callers
@@ -69,6 +70,7 @@ class Backends(Struct, frozen=True, kw_only=True):
     raft: RaftInfo
     catalog: CatalogClient
     keys: KeyValueClient
+    lists: TopicListClient
     maintenance: MaintenanceClient
     sessions: SessionClient
     queries: QueryClient

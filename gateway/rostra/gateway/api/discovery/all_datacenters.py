@@ -14,7 +14,7 @@ from rostra.gateway.api.base.rights import SEE_NODES, SEE_SERVICES, On, Right
 from rostra.gateway.api.base.route import DEFAULT_PLACE, Check, Rated, Route
 from rostra.gateway.api.base.subject import Context, Subject
 from rostra.gateway.api.discovery.catalog import CatalogReads
-from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.request import READ_PARAMETERS, Request, check_partition
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
@@ -70,7 +70,7 @@ class AllDatacenters(Subject):
         """The read that ``prepare`` returns for this datacenter; None if the request names another one."""
         return None if self._other(request) else prepare(self._own, request)
 
-    async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> Answer:
+    async def handle(self, prepare: Callable[[CatalogReads, Request], Read], request: Request) -> Answer | StreamedAnswer:
         """The answer to the same read in the datacenter that the request names."""
         datacenter = self._other(request)
         reads, catalog = self._reach(datacenter)
@@ -79,7 +79,7 @@ class AllDatacenters(Subject):
         except NoPath as error:
             raise no_path() from error
 
-    async def services(self, request: Request) -> Answer:
+    async def services(self, request: Request) -> Answer | StreamedAnswer:
         """``/v1/catalog/services``, which may need two reads."""
         datacenter = self._other(request)
         if not datacenter:
@@ -100,6 +100,7 @@ class AllDatacenters(Subject):
         found = self._others.get(datacenter)
         if found is None or found[0].reader is not views:
             settings = replace(self._settings, datacenter=datacenter, node_name="")
-            reads = Reads(views, partial(self._backends.datacenters.coordinates, datacenter), settings)
+            coordinates = partial(self._backends.datacenters.coordinates, datacenter)
+            reads = Reads(views, self._backends.lists.of(datacenter), coordinates, settings)
             found = self._others[datacenter] = (reads, CatalogReads(reads, settings))
         return found

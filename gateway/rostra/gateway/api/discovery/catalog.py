@@ -7,17 +7,20 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from rostra.common.filters import CHECK, SERVICE, SERVICE_NAME, SUMMARY, Schema, compile_filter, schemas_of
 from rostra.common.model.catalog import ServiceSummary
-from rostra.common.model.topics import SERVICES_WITH_INSTANCES
-from rostra.errors import BadRequest
+from rostra.common.model.topics import NODES, SERVICES_WITH_INSTANCES
+from rostra.errors import BadRequest, RostraError
 from rostra.gateway.api.discovery import lookups
 from rostra.gateway.api.discovery.fragments import Fragments
-from rostra.gateway.http.answer import Answer
+from rostra.gateway.http.answer import Answer, StreamedAnswer
 from rostra.gateway.http.compression import accepts_gzip
 from rostra.gateway.http.render import is_pretty, required
 from rostra.gateway.http.request import ReadOptions, Request, node_meta, optional_flag, read_options, with_max_stale
-from rostra.gateway.reads.lookup import Lookup, Match
+from rostra.gateway.reads.large_lists import is_for_size
+from rostra.gateway.reads.lookup import Lookup
 from rostra.gateway.reads.read import Read
 from rostra.gateway.reads.reads import Reads
 from rostra.gateway.settings import GatewaySettings
@@ -25,7 +28,9 @@ from rostra.views.reader import Reading
 
 MANY_SERVICES: Final = 2048
 """Most services whose instances are watched one by one for a filter. With more services, a filter by name and tags applies to the union of
-the tags of each service."""
+the tags of each service, and a catalog applies all other conditions."""
+MANY_INSTANCES: Final = 20_000
+"""Most instances that are watched for a filter. Their views take about 100 MB."""
 
 
 class CatalogReads:
@@ -41,7 +46,7 @@ class CatalogReads:
         options = self._discovery_options(request)
         return self.prepare(request, options, lookups.nodes(self._fragments, node_meta(request.parameters)), self._schemas.node)
 
-    async def services(self, request: Request) -> Answer:
+    async def services(self, request: Request) -> Answer | StreamedAnswer:
         """With ``node-meta`` or a filter on more than names, this takes two reads: the names of the services, then their instances."""
         options, meta, text = self._discovery_options(request), node_meta(request.parameters), request.parameters.get("filter")
         whole = self.services_read(request)
@@ -50,14 +55,29 @@ class CatalogReads:
         match = compile_filter(text, self._schemas.catalog_service) if text else None
         listed = request.rights.see((SERVICES_WITH_INSTANCES,))
         while True:
-            names = service_names(await self._reads.reader.read(listed, options.consistency))
+            try:
+                reading = await self._reads.reader.read(listed, options.consistency)
+            except RostraError as error:
+                if is_for_size(error, options.consistency, self._reads.reader.contact) and (answer := await self._by_catalog(request)):
+                    return answer
+                raise
+            names = service_names(reading)
             if len(names) > MANY_SERVICES and not meta and understands(text, SUMMARY):
                 return await self._reads.answer(self.prepare(request, options, lookups.services(), SUMMARY, cacheable=True))
+            if (len(names) > MANY_SERVICES or count_instances(reading) > MANY_INSTANCES) and (answer := await self._by_catalog(request)):
+                return answer
             read = self.prepare(request, options, lookups.services_on(names, meta, text, match), None, cacheable=True)
             answer = await self._reads.answer(read)
-            now = self._reads.reader.peek(listed)
-            if not options.index or now is None or service_names(now) == names:
+            if not options.index or isinstance(answer, StreamedAnswer):
                 return answer
+            now = self._reads.reader.peek(listed)
+            if now is None or service_names(now) == names:
+                return answer
+
+    async def _by_catalog(self, request: Request) -> Answer | StreamedAnswer | None:
+        """The services with matching instances, as a catalog selects them; None if it is too old for that."""
+        lookup = replace(lookups.services_on((), node_meta(request.parameters)), topics=(SERVICES_WITH_INSTANCES, NODES))
+        return await self._reads.without_views(self.prepare(request, self._discovery_options(request), lookup, None, cacheable=True))
 
     def services_read(self, request: Request) -> Read | None:
         """The same as a single read; None if it takes two."""
@@ -110,20 +130,20 @@ class CatalogReads:
     def prepare(self, request: Request, options: ReadOptions, lookup: Lookup, schema: Schema | None, *, cacheable: bool = False) -> Read:
         """Prepares the read. ``schema`` has the fields for the filter; None if the lookup itself applies the filter."""
         text = request.parameters.get("filter")
-        match: tuple[str, Match] | None = (text, compile_filter(text, schema)) if text and schema is not None else None
+        match = compile_filter(text, schema) if text and schema is not None else None
         near = request.parameters.get("near") if lookup.nearness else ""
         gzip = accepts_gzip(request.headers.get("accept-encoding", ""))
         pretty = is_pretty(request, self._settings)
         return self._reads.prepare(
             lookup,
             options,
+            text=text,
             match=match,
             pretty=pretty,
             cacheable=cacheable,
             near=near,
             gzip=gzip,
             rights=request.rights,
-            has_filter=bool(text),
         )
 
 
@@ -139,3 +159,8 @@ def understands(text: str, schema: Schema) -> bool:
 def service_names(reading: Reading) -> list[str]:
     """The names in a reading of the list of services."""
     return [value.name for value in reading.views[0].values() if isinstance(value, ServiceSummary)]
+
+
+def count_instances(reading: Reading) -> int:
+    """The number of instances in a reading of the list of services."""
+    return sum(value.instances for value in reading.views[0].values() if isinstance(value, ServiceSummary))

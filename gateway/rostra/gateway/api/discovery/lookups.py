@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, TypeAlias
+from functools import partial
+from typing import Final
 
 from rostra.common.model.catalog import Check, HealthStatus, Node, Service, ServiceInstance, ServiceSummary
 from rostra.common.model.topics import ANY_CHECKS, NODE_ENTRY_KEY, NODES, SERVICES_WITH_INSTANCES, Entry, Topic, TopicKind, node_key
-from rostra.gateway.api.discovery import fragments
+from rostra.gateway.api.discovery import fragments, listings
 from rostra.gateway.api.discovery.fragments import Fragments
+from rostra.gateway.api.discovery.listings import Pairs
 from rostra.gateway.http.encoding import encode_json, join_list
 from rostra.gateway.reads.lookup import Lookup, Match, Row, Views
 from rostra.views.view import View
-
-Pairs: TypeAlias = tuple[tuple[str, str], ...]
 
 _STATES: Final = frozenset(status.value for status in HealthStatus) | {"any"}
 
@@ -29,14 +29,13 @@ def _has_meta(node: Node, meta: Pairs) -> bool:
 def nodes(render: Fragments, meta: Pairs = ()) -> Lookup:
     """``/v1/catalog/nodes``."""
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(render.node):
             assert isinstance(entry.value, Node)
-            if _has_meta(entry.value, meta):
-                yield Row(entry.value, entry.value.name, encoded)
+            yield Row(entry.value, entry.value.name, encoded) if _has_meta(entry.value, meta) else None
 
     whole = None if meta else lambda views: join_list(views[0].fragments(render.node))
-    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, nearness=True)
+    return Lookup((NODES,), ("nodes", meta), rows, _list, whole, nearness=True, listing=partial(listings.nodes, render.node, meta))
 
 
 def _last_change_of_instance(views: Views) -> int:
@@ -52,12 +51,12 @@ def _object(_views: Views, encoded: list[bytes]) -> bytes:
 def services() -> Lookup:
     """``/v1/catalog/services``: a JSON object with the tags of each service."""
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(fragments.summary):
             assert isinstance(entry.value, ServiceSummary)
             yield Row(entry.value, "", encoded)
 
-    return Lookup((SERVICES_WITH_INSTANCES,), "services", rows, _object, signal=_last_change_of_instance)
+    return Lookup((SERVICES_WITH_INSTANCES,), "services", rows, _object, signal=_last_change_of_instance, listing=listings.services)
 
 
 def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match | None = None) -> Lookup:
@@ -70,19 +69,21 @@ def services_on(names: Sequence[str], meta: Pairs, text: str = "", match: Match 
     topics = (SERVICES_WITH_INSTANCES, *(Topic(TopicKind.SERVICE, name) for name in names))
     known = frozenset(names)
 
-    def rows(views: Views) -> Iterable[Row]:
-        for view in views[1:]:
+    def rows(views: Views) -> Iterable[Row | None]:
+        for name, view in zip(names, views[1:], strict=True):
+            yield None
             instances = [value for value in view.values() if isinstance(value, ServiceInstance) and _has_meta(value.node, meta)]
-            instances = [instance for instance in instances if match is None or match(instance)]
+            instances = [instance for instance in instances if instance.service.name == name and (match is None or match(instance))]
             if instances:
                 tags = tuple(sorted({tag for instance in instances for tag in instance.service.tags}))
-                summary = ServiceSummary(instances[0].service.name, tags, len(instances))
+                summary = ServiceSummary(name, tags, len(instances))
                 yield Row(summary, "", fragments.summary(Entry("", 0, summary)))
         for value in views[0].values():
             if isinstance(value, ServiceSummary) and value.name not in known:
                 yield Row(value, "", fragments.summary(Entry("", 0, value)))
 
-    return Lookup(topics, ("services", meta, text), rows, _object, signal=_last_change_of_instance)
+    listing = partial(listings.services, meta, by_instances=True)
+    return Lookup(topics, ("services", meta, text), rows, _object, signal=_last_change_of_instance, listing=listing)
 
 
 def service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pairs) -> Lookup:
@@ -98,7 +99,7 @@ def health_service(render: Fragments, name: str, tags: tuple[str, ...], meta: Pa
 def _instances(kind: str, render: Callable[[Entry], bytes], name: str, tags: tuple[str, ...], meta: Pairs, *, passing: bool) -> Lookup:
     wanted = frozenset(tag.lower() for tag in tags)
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(render):
             assert isinstance(entry.value, ServiceInstance)
             found = entry.value
@@ -108,37 +109,44 @@ def _instances(kind: str, render: Callable[[Entry], bytes], name: str, tags: tup
                 and not (passing and found.status is not HealthStatus.PASSING)
             ):
                 yield Row(found, found.node.name, encoded)
+            else:
+                yield None
 
     narrowed = bool(wanted or meta or passing)
     whole = None if narrowed else lambda views: join_list(views[0].fragments(render))
-    return Lookup((Topic(TopicKind.SERVICE, name),), (kind, wanted, meta, passing), rows, _list, whole, nearness=True)
+    topic = Topic(TopicKind.SERVICE, name)
+    listing = partial(listings.instances, render, topic, tags, meta, passing=passing, with_checks=kind == "health")
+    return Lookup((topic,), (kind, wanted, meta, passing), rows, _list, whole, nearness=True, listing=listing)
 
 
 def service_checks(name: str, meta: Pairs) -> Lookup:
     """``/v1/health/checks/NAME``: the checks of the service, without those of its nodes."""
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         view = views[0]
         for entry, checks in view.rendered(fragments.instance_checks):
             assert isinstance(entry.value, ServiceInstance)
             if _has_meta(entry.value.node, meta):
                 yield from (Row(check, check.node, encoded) for check, encoded in checks)
+            yield None
 
-    return Lookup((Topic(TopicKind.SERVICE, name),), ("checks", meta), rows, _list, nearness=True)
+    topic = Topic(TopicKind.SERVICE, name)
+    return Lookup((topic,), ("checks", meta), rows, _list, nearness=True, listing=partial(listings.service_checks, topic, meta))
 
 
 def state_checks(state: str, meta: Pairs) -> Lookup:
     """``/v1/health/state/STATE``. The list for an unknown state is empty, as in Consul."""
     topic = Topic(TopicKind.CHECKS, state) if state in _STATES else ANY_CHECKS
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(fragments.check) if state in _STATES else ():
             assert isinstance(entry.value, Check)
-            if not meta or _is_on_node_with(views[1], entry.value.node, meta):
-                yield Row(entry.value, entry.value.node, encoded)
+            is_listed = not meta or _is_on_node_with(views[1], entry.value.node, meta)
+            yield Row(entry.value, entry.value.node, encoded) if is_listed else None
 
     whole = None if meta or state not in _STATES else lambda views: join_list(views[0].fragments(fragments.check))
-    return Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True)
+    listing = partial(listings.state_checks, topic, meta, is_known=state in _STATES)
+    return Lookup((topic, NODES) if meta else (topic,), ("state", state, meta), rows, _list, whole, nearness=True, listing=listing)
 
 
 def _is_on_node_with(nodes_view: View, name: str, meta: Pairs) -> bool:
@@ -149,7 +157,7 @@ def _is_on_node_with(nodes_view: View, name: str, meta: Pairs) -> bool:
 def node_checks(name: str) -> Lookup:
     """``/v1/health/node/NAME``."""
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(fragments.check):
             if isinstance(entry.value, Check):
                 yield Row(entry.value, entry.value.node, encoded)
@@ -161,7 +169,7 @@ def node_services(render: Fragments, name: str, *, as_list: bool) -> Lookup:
     """``/v1/catalog/node/NAME`` has an object of services by ID, or is null for an unknown node. ``/v1/catalog/node-services/NAME`` has a
     list of services, or two nulls."""
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         for entry, encoded in views[0].rendered(fragments.node_service):
             if isinstance(entry.value, Service):
                 member = encoded if as_list else encode_json(entry.value.id) + b":" + encoded

@@ -88,7 +88,7 @@ def either(first: Lookup, second: Lookup) -> Lookup:
     def chosen(views: Views) -> tuple[Lookup, Views]:
         return (first, views[:1]) if len(views[0]) else (second, views[1:])
 
-    def rows(views: Views) -> Iterable[Row]:
+    def rows(views: Views) -> Iterable[Row | None]:
         lookup, own = chosen(views)
         return lookup.rows(own)
 

@@ -42,7 +42,7 @@ LIMITS = (
     Key(WORKS, "limits.txn_max_req_len", INT, 512 * 1024, "Bytes of the body of a transaction, at most 8 MiB.",
         field="limits.txn_max_req_len", zero=512 * 1024, maximum=8 << 20, reloadable=True),
     Key(WORKS, "limits.max_view_bytes", INT, 256 << 20,
-        "Memory for copies of watched keys and sessions, and as much for those of the catalog. A watch that needs more gets 429.",
+        "Memory for copies of watched keys and sessions, and as much for those of the catalog. A watch of more keys gets 429.",
         field="limits.max_view_bytes", minimum=1 << 20),
     Key(WORKS, "limits.request_limits.mode", STRING, "disabled", "What a server does above read_rate and write_rate.",
         choices=("disabled", "permissive", "enforcing"), field="limits.request_mode", reloadable=True),

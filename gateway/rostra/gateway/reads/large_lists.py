@@ -1,0 +1,132 @@
+"""Lists that a catalog filters and sends in parts, without a view (docs/design/gateway.md#large-lists).
+
+Each part is rendered and sent before the next is taken. A short result is a usual answer with its length.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import AsyncGenerator, Callable, Sequence
+from contextlib import aclosing
+from itertools import islice
+from typing import Final
+
+from rostra.common.model.consistency import Consistency, Contact
+from rostra.common.model.topics import Topic, TopicKind
+from rostra.common.role_clients.topic_lists import ListedTopic
+from rostra.common.rpc.time_slices import begin_request
+from rostra.errors import NotReady, RostraError
+from rostra.gateway.http.answer import JSON, VARY, Answer, Header, StreamedAnswer, json_answer
+from rostra.gateway.http.compression import GZIP, compressed_stream
+from rostra.gateway.http.encoding import indent_json
+from rostra.gateway.reads.lookup import Listing, Row, Views
+from rostra.gateway.reads.read import Read
+from rostra.views.hub import STILL_RECEIVING
+from rostra.views.limits import VIEW_LIMIT
+
+PIECE_BYTES: Final = 64 * 1024
+"""A piece, which is sent in one call, ends with the rows that reach this size."""
+PART_ROWS: Final = 128
+"""Rows that are passed on at once."""
+INDENT_BYTES: Final = 4 * 1024 * 1024
+"""Longest list of a view that is indented in one step, which takes 40 ms. A longer one is sent in parts too."""
+MAX_TOPICS: Final = 4096
+_LISTS: Final = (TopicKind.NODES, TopicKind.CHECKS)
+
+Parts = AsyncGenerator[list[Row], None]
+Distance = Callable[[str], float] | None
+
+
+class FirstReads:
+    """Knows which lists of nodes and checks were read before. Only those are worth a large view."""
+
+    def __init__(self) -> None:
+        self._read: OrderedDict[Topic, None] = OrderedDict()
+
+    def __contains__(self, read: Read) -> bool:
+        """A blocking query wants a view. So does a stale read, to be served in an outage."""
+        topic = read.topics[0]
+        if topic.kind not in _LISTS or topic in self._read:
+            return False
+        return not (read.results.index or read.options.index or read.consistency is Consistency.STALE)
+
+    def remove(self, read: Read) -> None:
+        self._read[read.topics[0]] = None
+        if len(self._read) > MAX_TOPICS:
+            self._read.popitem(last=False)
+
+
+def is_for_size(error: RostraError, consistency: Consistency, contact: Contact) -> bool:
+    """Whether views may have failed only because they are large: there is no room for them, or they did not arrive in time."""
+    is_late = isinstance(error, NotReady) and consistency is Consistency.STALE and contact.is_sound
+    return is_late or VIEW_LIMIT in str(error) or STILL_RECEIVING in str(error)
+
+
+def is_indented_in_parts(read: Read) -> bool:
+    return read.pretty and len(read.results.body) > INDENT_BYTES and read.lookup.listing is not None
+
+
+async def list_answer(read: Read, listing: Listing, parts: Parts, headers: Sequence[Header], distance: Distance) -> Answer | StreamedAnswer:
+    """The answer with the rows of ``parts``, which it closes."""
+    pieces = _pieces(_in_order(parts, distance), listing.brackets, pretty=read.pretty)
+    first, second = await anext(pieces), await anext(pieces, None)
+    if second is None:
+        return json_answer(first, headers=headers)
+
+    async def chunks() -> AsyncGenerator[bytes, None]:
+        async with aclosing(pieces):
+            yield first + second
+            async for piece in pieces:
+                yield piece
+
+    if read.gzip:
+        return StreamedAnswer((GZIP, JSON, VARY, *headers), compressed_stream(chunks()), has_end=True)
+    return StreamedAnswer((JSON, VARY, *headers), chunks(), has_end=True)
+
+
+async def listed_parts(listing: Listing, found: ListedTopic) -> Parts:
+    async with aclosing(found):
+        while entries := await found.next_part():
+            yield [row for entry in entries for row in listing.rows(entry)]
+
+
+async def view_parts(read: Read, views: Views) -> Parts:
+    """The rows that the read selects from frozen views."""
+    steps = read.lookup.steps(views, read.match)
+    while some := list(islice(steps, PART_ROWS)):
+        yield list(filter(None, some))
+
+
+async def _in_order(parts: Parts, distance: Distance) -> AsyncGenerator[list[bytes], None]:
+    """The encoded rows, a few at a time. With ``distance``, the first ones come after all were received."""
+    by_distance: dict[float, list[bytes]] = {}
+    async with aclosing(parts):
+        time_slice = await begin_request()
+        async for rows in parts:
+            if distance is None:
+                yield [row.encoded for row in rows]
+            else:
+                for row in rows:
+                    by_distance.setdefault(distance(row.node), []).append(row.encoded)
+            if time_slice.is_over():
+                await time_slice.next()
+    for alike in map(by_distance.pop, sorted(by_distance)):
+        for start in range(0, len(alike), PART_ROWS):
+            yield alike[start : start + PART_ROWS]
+            if time_slice.is_over():
+                await time_slice.next()
+
+
+async def _pieces(rows: AsyncGenerator[list[bytes], None], brackets: bytes, *, pretty: bool) -> AsyncGenerator[bytes, None]:
+    """The JSON of all rows, in at least one piece."""
+    opening, closing = brackets[:1], brackets[1:]
+    piece, has_rows = opening, False
+    async with aclosing(rows):
+        async for some in rows:
+            if inner := b",".join(some):
+                piece += (b"," if has_rows else b"") + (indent_json(opening + inner + closing)[1:-3] if pretty else inner)
+                has_rows = True
+            if len(piece) >= PIECE_BYTES:
+                yield piece
+                piece = b""
+    yield piece + (b"\n" if pretty and has_rows else b"") + closing + (b"\n" if pretty else b"")

@@ -1,0 +1,261 @@
+"""Lists without a view. Two gateways with real hubs read one catalog; the hub of one has no room for any view."""
+
+from __future__ import annotations
+
+import asyncio
+import gzip
+from itertools import pairwise
+from types import SimpleNamespace
+from urllib.parse import quote
+
+import pytest
+from msgspec.structs import replace
+
+from rostra.catalog.store import topic_walks
+from rostra.catalog.streams import topic_lists
+from rostra.common.model.catalog import Check, Deregistration, HealthStatus, Node, Registration, Service
+from rostra.common.model.coordinates import Coordinate
+from rostra.common.model.topics import NODES, Topic, TopicKind
+from rostra.common.role_clients.catalog import ReadOptions
+from rostra.common.role_clients.topic_lists import Selection, TopicListClient
+from rostra.common.rpc import time_slices
+from rostra.common.rpc.caller import TOKEN
+from rostra.common.rpc.inprocess import InProcessChannel
+from rostra.errors import BadRequest, Busy, Unavailable, Unsupported
+from rostra.gateway.api.discovery import catalog as endpoints
+from rostra.gateway.api.discovery.catalog import CatalogReads
+from rostra.gateway.http.answer import StreamedAnswer
+from rostra.gateway.http.compression import GZIP
+from rostra.gateway.http.request import Parameters
+from rostra.gateway.reads import large_lists
+from rostra.gateway.reads.reads import Reads
+from rostra.gateway.settings import GatewaySettings
+from rostra.views.callers import DownPolicy
+from rostra.views.limits import VIEW_LIMIT, HubLimits
+from tests.support.virtual_time import skip
+from tests.support.waiting import until
+from tests.support.work import counted_lines
+from tests.unit.catalog.conftest import stop
+from tests.unit.catalog.guarded import MANAGEMENT, settings, start, token
+from tests.unit.catalog.streams.test_many_views import add_hub as add_hub
+
+from .test_blocking import block
+
+META = ("node-meta=zone:1", "node-meta=zone:1&node-meta=zone:0")
+LISTS = {
+    "nodes/": ("", *META, "filter=Meta.zone==0", "near=n4"),
+    "services/": ("", *META, "filter=ServiceName==web", "filter=ServiceMeta.rest==1", "filter=t1 in ServiceTags&node-meta=zone:0"),
+    "service/WEB": ("", *META, "tag=T1", "filter=ServiceMeta.rest==1", "near=n4"),
+    "health_service/web": ("passing", "tag=t1&tag=all", "filter=Checks.Status==warning", "cached", "stale", "consistent"),
+    "health_checks/web": ("", *META, "filter=Status==passing", "near=n4"),
+    "health_state/any": ("", *META, "filter=ServiceName==web", "near=n4", "near=unknown"),
+    "health_state/warning": ("",),
+    "health_state/odd": ("",),
+}
+SOME = 'node_prefix "n" { policy = "read" } service "web" { policy = "read" } service "db4" { policy = "read" }'
+
+
+def instance(number, name="web"):
+    node = Node(f"{'nnN'[number % 3]}{number}", "10.0.0.1", meta={"zone": str(number % 2)}, tagged_addresses={"wan": f"192.0.2.{number}"})
+    service = Service(name, name, tags=(f"t{number % 4}", "all"), meta={"rest": str(number % 3)})
+    own = Check(node.name, f"of-{name}", "<up>", HealthStatus.PASSING if number % 4 else HealthStatus.WARNING, service_id=name)
+    return Registration(node, service=service, checks=(own, Check(node.name, "disk", "disk", HealthStatus.PASSING)))
+
+
+async def coordinates():
+    return {f"n{number}": replace(Coordinate(), height=1 / number) for number in (3, 4, 7, 9)}
+
+
+class Gateway:
+    def __init__(self, catalog, hub):
+        self.hub = hub
+        self.lists = TopicListClient(InProcessChannel(catalog.handlers, verify=True))
+        self.reads = Reads(hub, self.lists, coordinates, GatewaySettings())
+        self.endpoints = CatalogReads(self.reads, GatewaySettings())
+
+    async def get(self, path, query="", secret=MANAGEMENT, *, encoding="", without_views=False):
+        TOKEN.set(secret)
+        name, _, tail = path.partition("/")
+        parameters, rights = Parameters(quote(query, safe="&=")), await self.hub.callers.rights(secret)
+        request = SimpleNamespace(tail=tail, parameters=parameters, headers={"accept-encoding": encoding}, rights=rights)
+        prepared = getattr(self.endpoints, name)(request)
+        if name == "services":
+            answer = await prepared
+        else:
+            answer = await (self.reads.without_views if without_views else self.reads.answer)(prepared)
+        is_streamed = isinstance(answer, StreamedAnswer)
+        body = b"".join([chunk async for chunk in answer.chunks]) if is_streamed else answer.body
+        return SimpleNamespace(
+            status=200 if is_streamed else answer.status,
+            headers=[header for header in answer.headers if header != GZIP],
+            index=int(dict(answer.headers)[b"X-Consul-Index"]),
+            body=gzip.decompress(body) if GZIP in answer.headers else body,
+        )
+
+
+@pytest.fixture(autouse=True)
+def small_parts(monkeypatch):
+    monkeypatch.setattr(topic_walks, "AT_ONCE", 3)
+    monkeypatch.setattr(topic_lists, "MAX_PART_ENTRIES", 3)
+    monkeypatch.setattr(large_lists, "PIECE_BYTES", 100)
+
+
+@pytest.fixture
+async def catalog(tmp_path):
+    catalog = await start(settings(tmp_path))
+    for number in range(2, 14):
+        await catalog.role.writes.write(instance(number, "Web" if number == 6 else "web"))
+        await catalog.role.writes.write(instance(number, f"db{number}"))
+    await catalog.role.writes.write(Deregistration("n4", check_id="disk"))
+    await catalog.role.writes.write(Registration(Node("bare", "10.0.0.2")))
+    yield catalog
+    await stop(catalog.task)
+
+
+@pytest.fixture
+async def roomy(catalog, add_hub):
+    return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP))
+
+
+@pytest.fixture
+async def tight(catalog, add_hub):
+    return Gateway(catalog, add_hub(catalog, down_policy=DownPolicy.KEEP, limits=HubLimits(view_bytes=1)))
+
+
+@pytest.mark.parametrize("who", ["management", "limited", "anonymous"])
+async def test_each_list_is_the_same_with_and_without_a_view(catalog, roomy, tight, who):
+    secret = {"management": MANAGEMENT, "limited": await token(catalog, SOME), "anonymous": ""}[who]
+    for path, queries in LISTS.items():
+        for query in queries:
+            for pretty, encoding in (("", ""), ("&pretty", "gzip")):
+                expected = await roomy.get(path, query + pretty, secret, encoding=encoding)
+                assert expected.status == 200
+                found = await tight.get(path, query + pretty, secret, encoding=encoding, without_views=not secret)  # an empty view fits
+                assert found == expected, (path, query)
+
+
+async def test_a_large_list_gets_a_view_only_when_it_is_read_again(roomy, monkeypatch):
+    monkeypatch.setattr(topic_lists, "SMALL", 20)
+    await roomy.get("nodes/")
+    first = await roomy.get("health_state/any")
+    assert roomy.hub.stats()["views"]["topics"] == "1"
+    assert await roomy.get("health_state/any") == first
+    assert roomy.hub.stats()["views"]["topics"] == "2"
+
+
+@pytest.mark.parametrize("limit", ["MANY_SERVICES", "MANY_INSTANCES"])
+async def test_a_filter_on_many_services_subscribes_to_none_of_them(roomy, monkeypatch, limit):
+    monkeypatch.setattr(endpoints, limit, 5)
+    assert (await roomy.get("services/", "filter=Node==n4")).body == b'{"db4":["all","t0"],"web":["all","t0"]}'
+    assert roomy.hub.stats()["views"]["topics"] == "1"
+
+
+@pytest.mark.parametrize("path", ["health_state/any", "health_service/web", "services/", "nodes/"])
+async def test_a_blocking_query_waits_for_a_change_or_its_time(catalog, tight, path):
+    before = await tight.get(path, "node-meta=zone:1")
+    query = f"node-meta=zone:1&index={before.index}"
+    waiting = asyncio.create_task(tight.get(path, query))
+    await until(lambda: tight.reads.query_slots.taken)
+    assert await tight.get(path, f"{query}&wait=50ms") == before
+    assert not waiting.done()
+    index = await catalog.role.writes.write(Registration(Node("n4", "10.0.0.1", meta={"zone": "1"})))
+    after = await waiting
+    assert (after.index, after.body == before.body) == (index, False)
+    assert await tight.get(path, query) == after
+
+
+async def test_a_watcher_that_is_always_behind_is_slowed_down_by_the_size_of_the_list(world, monkeypatch):
+    monkeypatch.setattr(topic_lists, "PAUSE_S", 100.0)
+    world.hub.apply_all([instance(1), instance(2)])
+    waiting = asyncio.create_task(TopicListClient(world.hub.channel).list(Selection(NODES), ReadOptions(wait_index=1)))
+    await skip(100)
+    assert not waiting.done()
+    await skip(200)
+    await (await waiting).aclose()
+
+
+async def test_a_blocking_query_whose_server_is_lost_gets_the_present_list(tight, monkeypatch):
+    async def lost(*_):
+        raise Unavailable("the server has stopped")
+
+    before = await tight.get("nodes/")
+    monkeypatch.setattr(topic_lists.TopicLists, "_block", lost)
+    assert await tight.get("nodes/", f"index={before.index}") == before
+
+
+async def test_with_a_server_that_has_no_lists_views_answer_or_refuse(roomy, tight, monkeypatch):
+    def unknown(*_):
+        raise Unsupported("Method not found!")
+
+    monkeypatch.setattr(topic_lists, "TopicSelection", unknown)
+    monkeypatch.setattr(endpoints, "MANY_SERVICES", 5)
+    assert b"db4" in (await roomy.get("services/", "node-meta=zone:0")).body
+    assert [(await gateway.get("nodes/")).status for gateway in (roomy, tight)] == [200, 429]
+
+
+@pytest.mark.parametrize("path", ["health_state/any", "health_service/web", "services/"])
+async def test_no_turn_grows_with_the_list(catalog, tight, monkeypatch, path):
+    longest = []
+    for numbers in (range(14, 40), range(40, 320)):
+        await asyncio.gather(*(catalog.role.writes.write(instance(number)) for number in numbers))
+        with monkeypatch.context() as patch, counted_lines() as lines:
+            patch.setattr(time_slices, "SLICE_S", 0.0)
+            reading, counts = asyncio.create_task(tight.get(path, "node-meta=zone:1", without_views=True)), [0]
+            while not reading.done():
+                await asyncio.sleep(0)
+                counts.append(lines())
+        assert reading.result().status == 200
+        longest.append(max(after - before for before, after in pairwise(counts)))
+    assert longest[1] < 2.5 * longest[0]
+
+
+@pytest.mark.parametrize("query", ["pretty", "pretty&near=n4", "pretty&passing"])
+async def test_a_long_list_of_a_view_is_indented_in_parts(world, monkeypatch, query):
+    world.hub.apply_all([instance(number) for number in range(6)])
+    whole = await world.get(f"/v1/health/service/web?{query}")
+    monkeypatch.setattr(large_lists, "INDENT_BYTES", 100)
+    monkeypatch.setattr(large_lists, "PART_ROWS", 1)
+    parts = await world.get(f"/v1/health/service/web?{query}&consistent")
+    assert (parts.body, parts.index, parts.headers["transfer-encoding"]) == (whole.body, whole.index, "chunked")
+
+
+async def test_lists_that_are_not_read_have_a_limit(world, monkeypatch):
+    monkeypatch.setattr(topic_lists, "MAX_UNSENT", 10)
+    world.hub.apply_all([instance(number) for number in range(10)])
+    servicer = topic_lists.TopicLists(world.hub.catalog.role._parts)
+    request = topic_lists.ListTopicRequest(topic={"kind": "TOPIC_KIND_CHECKS", "name": "any"})
+    unread = servicer.ListTopic(request, None)
+    await anext(unread)
+    with pytest.raises(Busy):
+        await anext(servicer.ListTopic(request, None))
+    await unread.aclose()
+    assert sum([len(part.entries) async for part in servicer.ListTopic(request, None)]) == 20
+
+
+async def test_only_topics_of_discovery_are_listed(world):
+    with pytest.raises(BadRequest, match=r"topic\.kind"):
+        await TopicListClient(world.hub.channel).list(Selection(Topic(TopicKind.KEYS)), ReadOptions())
+
+
+async def test_another_datacenter_filters_by_the_addresses_that_it_shows(world, dc2):
+    dc2.apply_all([instance(3), instance(4)])
+    lists = TopicListClient(world.hub.servers, translates_wan=True).of("dc2")
+    found = await lists.list(Selection(NODES), ReadOptions(filter='Address == "192.0.2.4" and Datacenter == dc2'))
+    assert [(entry.key, entry.value.address) for entry in await found.next_part()] == [("n4", "192.0.2.4")]
+    assert await found.next_part() == []
+
+
+async def test_a_parked_query_is_answered_when_its_view_becomes_too_large(world):
+    def refuse(*_):
+        raise Busy(VIEW_LIMIT)
+
+    async def wait(*_, timeout_s):
+        await grown.wait()
+        refuse()
+
+    grown, world.hub.wait = asyncio.Event(), wait
+    waiting = await block(world, f"/v1/health/state/any?index={world.hub.apply(instance(1))}")
+    index, world.hub.peek = world.hub.apply_all([instance(2), instance(3)]), refuse
+    grown.set()
+    answer = await waiting.receive()
+    assert (len(answer.json), answer.index, answer.headers["transfer-encoding"]) == (6, index, "chunked")
