@@ -477,8 +477,9 @@ class Hub:
         try:
             await self._watch_driver.live(asked)
         except asyncio.CancelledError:
-            pins.remove(asked)
-            subscriptions.give_up(asked)
+            if asked.is_question:
+                pins.remove(asked)
+                subscriptions.give_up(asked)
             raise
         return self._answer_since(since, asked, barrier)
 

@@ -289,6 +289,9 @@ class Subscriptions:
             if part.once and not (part.more or subscription.view.lasts):
                 return self._first_answer(subscription, part, entries)
             subscription.parts, subscription.parts_size = [], 0
+            if part.more and not subscription.is_early:  # a large answer is a subscription, so that no further reader begins it again
+                subscription.is_question = False
+                subscription.make_view()
         size = sum(map(weight, entries))
         subscription.parts += entries
         subscription.parts_size += size

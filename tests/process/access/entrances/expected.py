@@ -51,7 +51,7 @@ FILTERED: Final = frozenset({
     "GET /v1/console/find", "GET /v1/console/cluster", "GET /v1/console/coordinates", "GET /v1/console/watch",
     "GET /v1/console/status", "GET /v1/internal/ui/services", "CatalogService/ListInventory",
     "CatalogService/ListNodes", "CatalogService/ListServices", "CatalogService/ListServiceInstances", "CatalogService/ListNodeServices",
-    "CatalogService/WatchServiceInstances",
+    "CatalogService/WatchServiceInstances", "CatalogStreamService/ListTopic",
     "CatalogService/ListChecks", "CatalogService/ListNodeCoordinates", "CatalogStreamService/Watch", "KeyValueService/ListKeyValues",
     "KeyValueService/WatchKeys", "KeyValueService/StreamTransaction", "SessionService/ListSessions", "QueryService/ListQueries",
     "QueryService/ExecuteQuery", "ConsoleService/GetOverview", "ConsoleService/ListServiceHealth", "ConsoleService/ListNodeHealth",

@@ -152,7 +152,7 @@ def _of_the_catalog() -> Iterator[Sample]:
     yield sample("KeyValueService/ChangeHistory", {"change": COMMANDS["history"]})
     yield sample("ConsoleService/Find", {"query": "a"})
     yield sample("CatalogStreamService/GetBarrier")
-    yield sample("CatalogStreamService/ListTopic", {"topic": {"kind": "TOPIC_KIND_CHECKS", "name": "any"}}, is_filtered=True)
+    yield sample("CatalogStreamService/ListTopic", {"topic": {"kind": "TOPIC_KIND_CHECKS", "name": "any"}})
     yield sample("CatalogStreamService/CheckMembers")
     yield sample("BatchService/Carry", has_no_record=True)
     yield sample("BatchService/FetchRest", {"ticket": bytes(16)}, has_no_record=True)

@@ -154,6 +154,24 @@ async def test_a_topic_that_is_sent_again_holds_up_only_its_own_readers(
     assert "t/big" in await read(hub, tree)
 
 
+async def test_a_large_service_arrives_although_its_first_reader_gives_up(
+    leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(topic_walks, "AT_ONCE", 0)
+    monkeypatch.setattr("rostra.catalog.streams.questions.MAX_ENTRIES", 0)
+    hub = add_hub(leader)
+    with monkeypatch.context() as patch:
+        patch.setattr("rostra.catalog.driver.topic_parts.TopicParts.load_step", lambda self: None)
+        for timeout_s in (0.1, 1.0, 20.0):  # on a busy machine, the first ones may end before the barrier
+            with pytest.raises(NoLeader) as caught:
+                await hub.read((WEB,), Consistency.DEFAULT, timeout_s=timeout_s)
+            if STILL_RECEIVING in str(caught.value):
+                break
+    assert STILL_RECEIVING in str(caught.value)
+    await until(lambda: hub.stats()["views"]["live_topics"] == "1")
+    assert keys(await read(hub, WEB)) == ["n1\0web"]
+
+
 async def test_a_topic_that_nobody_reads_stops_flowing(leader: World, add_hub: AddHub, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(table, "UNREAD_S", 0.0)
     hub, unread, watched = add_hub(leader), keys_topic(b"t/"), key_topic(b"t/big")
