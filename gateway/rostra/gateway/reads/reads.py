@@ -22,7 +22,7 @@ from rostra.common.model.coordinates import Coordinate
 from rostra.common.model.nearness import distances_from
 from rostra.common.role_clients import catalog
 from rostra.common.role_clients.topic_lists import TopicListClient
-from rostra.errors import Busy, RostraError, Unavailable, Unsupported
+from rostra.errors import Busy, NoPath, RostraError, Unavailable, Unsupported
 from rostra.gateway import metrics
 from rostra.gateway.http.answer import FILTERED, Answer, Header, StreamedAnswer, encode, error_answer, json_answer
 from rostra.gateway.http.compression import GZIP, LARGE_BYTES, MIN_BYTES, compress, compressed, is_worth_it
@@ -181,7 +181,7 @@ class Reads:
         """The answer to the first read of a large list. None if views must answer."""
         self.first_reads.remove(read)
         if self.reader.contact.is_sound:
-            with suppress(Unsupported, Busy):
+            with suppress(Unsupported, Busy, NoPath):
                 return await self._listed(read, may_block=False, only_if_large=True)
         return None
 

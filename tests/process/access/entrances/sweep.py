@@ -38,6 +38,7 @@ BETWEEN_ROLES: Final = (
     "ProcessService/",
     "BatchService/",
     "CatalogStreamService/CheckMembers",
+    "CatalogStreamService/ListTopic",
 )
 MEMBERS: Final = (b"dc1-s", b"dc2-s", b"extend-cache", b"async-cache")
 """Parts of the names of agents."""
