@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import Final, TypeAlias
 
 from rostra.common.model.consistency import Contact
@@ -59,6 +59,7 @@ Versions: TypeAlias = tuple[tuple[str, int, int], ...]
 """History, index and load number of each view at one time. No two views share a load number, so the views need not be kept."""
 
 _version: Final = attrgetter("history", "index", "loads")
+_index: Final = itemgetter(1)
 
 
 def versions_of(views: Sequence[View]) -> Versions:
@@ -151,14 +152,14 @@ class ResultSet:
         """Takes over the answer of views that had these versions, unless it is older than the present answer. ``views`` are for
         ``signal`` and ``since``."""
         pairs = list(zip(versions, self._versions, strict=False))
-        if any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
+        if pairs and any(now[1] < before[1] if now[0] == before[0] else now[2] < before[2] for now, before in pairs):
             return self  # the views were released, or newer ones were seen since: an answer never goes back
-        is_new_history = any(now[0] != before[0] for now, before in pairs)
+        is_new_history = bool(pairs) and any(now[0] != before[0] for now, before in pairs)
         if is_new_history:
             self._lost_index = max(self._lost_index, self.views_index, self.index)
         body = render()
         self._versions = versions
-        self.views_index = max(1, *(index for _, index, _ in versions))
+        self.views_index = max(1, *map(_index, versions))
         is_same = bool(pairs) and (body == self.body if self._digest is None else _digest_of(body) == self._digest)
         if not is_same or self._digest is not None:
             self.body, self._pretty, self._digest = body, None, None
@@ -233,8 +234,12 @@ class ResultSet:
     @property
     def kept_bytes(self) -> int:
         """Size of all bytes that the result set holds."""
-        bodies, responses = self.compressed_bodies.values(), self.encoded_responses.values()
-        return len(self.body) + len(self._pretty or b"") + sum(map(len, bodies)) + sum(len(each.encoded) for each in responses)
+        size = len(self.body) + len(self._pretty or b"")
+        for body in self.compressed_bodies.values():
+            size += len(body)
+        for response in self.encoded_responses.values():
+            size += len(response.encoded)
+        return size
 
     @property
     def is_body_dropped(self) -> bool:

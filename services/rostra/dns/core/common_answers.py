@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+from operator import attrgetter
+from typing import Final
+
 from rostra.dns.core.answer import Answer, ErrorCode, ExtendedError, Question
 from rostra.dns.core.records import Record, name_record
 from rostra.dns.core.wire import Rcode, RRType
 from rostra.dns.core.zone import AddressRecords
+
+ADDRESS_BODIES: Final[Mapping[int, Callable[[AddressRecords], tuple[bytes, ...]]]] = {
+    RRType.A: attrgetter("a"),
+    RRType.AAAA: attrgetter("aaaa"),
+    RRType.ANY: attrgetter("bodies"),
+}
 
 
 def no_data(question: Question, reason: str = "") -> Answer:
@@ -32,15 +42,7 @@ def _negative(question: Question, rcode: Rcode, reason: str, code: ErrorCode = E
 
 def address_bodies(addresses: AddressRecords, qtype: int) -> tuple[bytes, ...]:
     """Returns the address records for a question of type ``qtype``. ANY gets both address families."""
-    match qtype:
-        case RRType.A:
-            return addresses.a
-        case RRType.AAAA:
-            return addresses.aaaa
-        case RRType.ANY:
-            return addresses.bodies
-        case _:
-            return ()
+    return ADDRESS_BODIES[qtype](addresses) if qtype in ADDRESS_BODIES else ()
 
 
 def records_of(bodies: tuple[bytes, ...], owner: bytes = b"") -> tuple[Record, ...]:

@@ -188,7 +188,7 @@ class MessageWriter:
         the records are joined at once instead of added one by one."""
         if choices and choices[0].target and self._compress:
             self._note_targets(choices, len(owner))
-        self.buffer += owner.join((b"", *map(_BODY, choices)))
+        self.buffer += owner + owner.join(map(_BODY, choices)) if choices else b""
         self.count += len(choices)
 
     def _note_targets(self, choices: Sequence[Choice], owner_size: int) -> None:

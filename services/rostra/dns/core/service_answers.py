@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from rostra.common.model.topics import Entry, Topic, TopicKind
 from rostra.dns.core.answer import Answer, Question
 from rostra.dns.core.choices import Choice, Choices
-from rostra.dns.core.common_answers import address_bodies, alias_to, empty_name, no_data, no_name
+from rostra.dns.core.common_answers import ADDRESS_BODIES, alias_to, empty_name, no_data, no_name
 from rostra.dns.core.names import ServiceName
 from rostra.dns.core.wire import RRType
 from rostra.dns.core.zone import InstanceRecords, LeftOut
@@ -121,7 +121,8 @@ def _records(usable: Sequence[InstanceRecords], qtype: int, address_limit: int) 
     if qtype == RRType.SRV:
         targets = dict.fromkeys(instance.addresses.host_labels for instance in usable if instance.addresses.host)
         return Answer(choices=Choices([instance.srv for instance in usable if instance.srv]), targets=tuple(targets))
-    choices = [Choice(body, b"", (), (), each.weight, each.node) for each in usable for body in address_bodies(each.addresses, qtype)]
+    bodies_of = ADDRESS_BODIES[qtype]
+    choices = [Choice(body, b"", (), (), each.weight, each.node) for each in usable for body in bodies_of(each.addresses)]
     return Answer(choices=Choices(choices), limit=address_limit)
 
 

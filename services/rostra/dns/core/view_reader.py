@@ -78,7 +78,7 @@ class ViewReader:
     def rendered(self, topic: Topic, render: Callable[[Entry], object]) -> View:
         """Returns the view of a topic. Also raises ``MissingView`` if more than ``LARGE`` entries have yet to be rendered."""
         view = self.view(topic)
-        if len(view) > LARGE and view.missing(render) > LARGE:
+        if view.lasts and len(view) > LARGE and view.missing(render) > LARGE:
             raise MissingView((topic,), render)
         return view
 

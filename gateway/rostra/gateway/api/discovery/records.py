@@ -389,15 +389,15 @@ def definition_record(definition: CheckDefinition) -> DefinitionRecord:
 
 
 def _or_null(pairs: Mapping[str, str]) -> dict[str, str] | None:
-    return dict(pairs) or None
+    return dict(pairs) if pairs else None
 
 
 def _addresses(addresses: Mapping[str, ServiceAddress]) -> dict[str, AddressRecord] | UnsetType:
-    return {tag: AddressRecord(place.address, place.port) for tag, place in addresses.items()} or UNSET
+    return {tag: AddressRecord(place.address, place.port) for tag, place in addresses.items()} if addresses else UNSET
 
 
 def _ports(service: Service) -> list[PortRecord] | UnsetType:
-    return [PortRecord(each.name, each.port, each.default) for each in service.ports] or UNSET
+    return [PortRecord(each.name, each.port, each.default) for each in service.ports] if service.ports else UNSET
 
 
 def _proxy(service: Service) -> Raw:
